@@ -38,20 +38,19 @@ func (c Check) validateMode(s section) {
 // validateOwnerOnlyUse rejects an owner-only health check that several groups list. Its result and
 // start period belong to one takeover of one group.
 func (d Document) validateOwnerOnlyUse(root section) {
-	for _, c := range d.Checks {
-		if !c.OwnerOnly {
-			continue
-		}
-		var users []string
-		for i := range d.Groups {
-			if g := &d.Groups[i]; slices.Contains(g.Checks, c.Name) {
-				users = append(users, g.Name)
+	usersOf := map[string][]int{} // by health check, the indexes of the first two groups that use it
+	for i := range d.Groups {
+		for _, name := range d.Groups[i].Checks {
+			if users := usersOf[name]; len(users) < 2 && !slices.Contains(users, i) {
+				usersOf[name] = append(users, i)
 			}
 		}
-		if len(users) > 1 {
+	}
+	for _, c := range d.Checks {
+		if users := usersOf[c.Name]; c.OwnerOnly && len(users) > 1 {
 			root.child("checks."+c.Name).addProblem("owner_only", "", "allows only one group to use the health check, "+
 				"but %s and %s do; define one health check per group, or keep the groups on one node with together",
-				users[0], users[1])
+				d.Groups[users[0]].Name, d.Groups[users[1]].Name)
 		}
 	}
 }

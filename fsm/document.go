@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"fmt"
+	"iter"
 	"maps"
 	"net/netip"
 	"slices"
@@ -31,8 +32,8 @@ const (
 
 // Check validates the configuration and returns the first problem, wrapped in ErrBadDocument.
 func (d Document) Check() error {
-	if all := d.Problems(); len(all) > 0 {
-		return fmt.Errorf("%w: %s", ErrBadDocument, all[0])
+	for p := range d.AllProblems() {
+		return fmt.Errorf("%w: %s", ErrBadDocument, p.Problem)
 	}
 	return nil
 }
@@ -44,16 +45,22 @@ func (d Document) Check() error {
 // hosts and versions.
 func (d Document) Problems() []Problem {
 	var problems []Problem
-	for _, p := range d.CodedProblems() {
+	for p := range d.AllProblems() {
 		problems = append(problems, p.Problem)
 	}
 	return problems
 }
 
 // CodedProblems is like Problems, and also returns the code of each problem.
-func (d Document) CodedProblems() []CodedProblem {
-	var problems []CodedProblem
-	root := section{problems: &problems}
+func (d Document) CodedProblems() []CodedProblem { return slices.Collect(d.AllProblems()) }
+
+// AllProblems is like CodedProblems, but yields the problems one at a time, so that a caller need not
+// store more than it reports.
+func (d Document) AllProblems() iter.Seq[CodedProblem] {
+	return func(yield func(CodedProblem) bool) { d.validate(section{sink: &problemSink{yield: yield}}) }
+}
+
+func (d Document) validate(root section) {
 	if d.MaxHold <= 0 {
 		root.addProblem("lease", d.MaxHold, "the maximum lease must be greater than 0")
 	}
@@ -76,7 +83,6 @@ func (d Document) CodedProblems() []CodedProblem {
 	}
 	d.validateAffinity(root, groups)
 	d.validateOwnerOnlyUse(root)
-	return problems
 }
 
 // registerName records the index i of a group or health check under its name. It reports a problem

@@ -73,16 +73,24 @@ const (
 	ProblemDuplicate              // any other value that must be unique is repeated
 )
 
-// A section is the position in the configuration that is being validated. All sections append to
-// the same list of problems.
+// A section is the position in the configuration that is being validated. All sections report to
+// the same sink.
 type section struct {
-	path     string
-	problems *[]CodedProblem
+	path string
+	sink *problemSink
 }
+
+// A problemSink passes problems to the consumer of Document.AllProblems, until that wants no more.
+type problemSink struct {
+	yield   func(CodedProblem) bool
+	stopped bool
+}
+
+func (s *problemSink) add(p CodedProblem) { s.stopped = s.stopped || !s.yield(p) }
 
 // child returns the section for a key below s, or s itself if the key is empty.
 func (s section) child(key string) section {
-	return section{strings.Trim(s.path+"."+key, "."), s.problems}
+	return section{strings.Trim(s.path+"."+key, "."), s.sink}
 }
 
 func (s section) item(key string, i int) section { return s.child(fmt.Sprintf("%s[%d]", key, i)) }
@@ -94,8 +102,11 @@ func (s section) addProblem(key string, value any, format string, args ...any) {
 
 // addCodedProblem records that the value at key violates the rule identified by code.
 func (s section) addCodedProblem(code ProblemCode, key string, value any, format string, args ...any) {
+	if s.sink.stopped {
+		return
+	}
 	p := Problem{Path: s.child(key).path, Text: fmt.Sprintf(format, args...), Value: fmt.Sprint(value)}
-	*s.problems = append(*s.problems, CodedProblem{Problem: p, Code: code})
+	s.sink.add(CodedProblem{Problem: p, Code: code})
 }
 
 // seenPaths maps each value that must be unique to the path of its first occurrence.
@@ -105,7 +116,7 @@ type seenPaths map[any]string
 func (s section) checkUnique(code ProblemCode, seen seenPaths, value any, text string) {
 	if first, dup := seen[value]; dup {
 		p := Problem{Path: s.path, Text: text, Value: fmt.Sprint(value), First: first}
-		*s.problems = append(*s.problems, CodedProblem{Problem: p, Code: code})
+		s.sink.add(CodedProblem{Problem: p, Code: code})
 		return
 	}
 	seen[value] = s.path

@@ -67,8 +67,8 @@ func (d *fakeDaemon) Status(context.Context) (nodestatus.Status, error) {
 	return st, nil
 }
 
-func (d *fakeDaemon) Apply(_ context.Context, req api.ApplyRequest) (api.Applied, error) {
-	doc, _, err := config.ParsePart(req.Part, req.Name, []byte(req.Text))
+func (d *fakeDaemon) Apply(ctx context.Context, req api.ApplyRequest) (api.Applied, error) {
+	doc, _, err := config.ParsePart(ctx, req.Part, req.Name, []byte(req.Text))
 	if d.applyErr != nil {
 		err = d.applyErr
 	}

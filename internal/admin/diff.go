@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -21,8 +22,18 @@ import (
 // Diff returns a unified diff of two cluster configurations, in configuration file syntax. It has
 // one hunk for each changed group, health check or set of hooks, and is empty if nothing changed.
 func Diff(a, b fsm.Document) string {
+	text, _ := diffUnlessDone(context.Background(), a, b) // fails only if the context is done
+	return text
+}
+
+// diffUnlessDone is like Diff, but gives up when ctx is done. The largest configurations take seconds.
+func diffUnlessDone(ctx context.Context, a, b fsm.Document) (string, error) {
 	var out strings.Builder
-	before, after := renderSections(a), renderSections(b)
+	before := renderSections(ctx, a)
+	after := renderSections(ctx, b)
+	if err := ctx.Err(); err != nil {
+		return "", err
+	}
 	all := maps.Clone(before)
 	maps.Copy(all, after)
 	for _, name := range slices.Sorted(maps.Keys(all)) {
@@ -30,19 +41,25 @@ func Diff(a, b fsm.Document) string {
 			fmt.Fprintf(&out, "@@ %s @@\n%s", name, diffHunk(before[name], after[name]))
 		}
 	}
-	return out.String()
+	return out.String(), nil
 }
 
 // renderSections renders each section of d as a separate configuration file, keyed by the section's
-// path.
-func renderSections(d fsm.Document) map[string]string {
+// path. The result is incomplete if ctx is done.
+func renderSections(ctx context.Context, d fsm.Document) map[string]string {
 	// MaxHold has no configuration key. It is the longest lease plus grace period of all
 	// configuration files applied so far.
 	out := map[string]string{"lease": fmt.Sprintf("# maximum lease plus grace period of any node: %s\n", d.MaxHold)}
 	for _, g := range d.Groups {
+		if ctx.Err() != nil {
+			return out
+		}
 		out["vips."+g.Name] = string(config.RenderDocument(fsm.Document{Groups: []fsm.Group{g}}))
 	}
 	for _, c := range d.Checks {
+		if ctx.Err() != nil {
+			return out
+		}
 		out["checks."+c.Name] = string(config.Render(config.Config{Document: fsm.Document{Checks: []fsm.Check{c}}}))
 	}
 	if d.Hooks.Any() {

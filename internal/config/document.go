@@ -1,6 +1,7 @@
 package config
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"net"
@@ -13,6 +14,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config/values"
 	"github.com/quorate/quorate/internal/config/yamlfile"
+	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 // Problem is an error or warning about a cluster configuration. It has no file position, because
@@ -96,8 +98,8 @@ func (c *checker) checkDocument() {
 	c.checkDocumentRules()
 	c.checkHooks(c.root.child("hooks"), &doc.Hooks)
 	c.checkGroups()
-	for _, p := range Warnings(*doc) {
-		c.cfg.Warnings = append(c.cfg.Warnings, c.cfg.ErrorFor(p).Error())
+	if !c.HasErrors() && !c.IsDone() { // the warnings of an invalid file are not shown
+		c.warnAll(allWarnings(*doc))
 	}
 }
 
@@ -116,18 +118,20 @@ func (c *Config) ErrorFor(p Problem) *Error {
 // The name is used only in messages. The returned error wraps one *Error per problem. The revision
 // of the result is zero.
 func ParseDocument(name string, b []byte) (fsm.Document, error) {
-	doc, _, err := ParseDocumentWithPositions(name, b)
+	doc, _, err := ParseDocumentWithPositions(context.Background(), name, b)
 	return doc, err
 }
 
 // ParsePart is like ParseDocumentWithPositions, but assigns the parsed groups and health checks to
 // part, a named subset of the cluster configuration that can be replaced on its own (see
 // fsm.Document.WithPart). A named part must not have top-level hooks.
-func ParsePart(part, name string, b []byte) (doc fsm.Document, locate func(problem string) string, err error) {
+func ParsePart(
+	ctx context.Context, part, name string, b []byte,
+) (doc fsm.Document, locate func(problem string) string, err error) {
 	if text, hint := values.CheckName(part); part != "" && text != "" {
 		return doc, nil, fmt.Errorf("part %q: the name %s: %s", part, text, hint)
 	}
-	if doc, locate, err = ParseDocumentWithPositions(name, b); err != nil {
+	if doc, locate, err = ParseDocumentWithPositions(ctx, name, b); err != nil {
 		return doc, nil, err
 	}
 	if part != "" && doc.Hooks.Any() {
@@ -145,11 +149,16 @@ func ParsePart(part, name string, b []byte) (doc fsm.Document, locate func(probl
 }
 
 // ParseDocumentWithPositions is like ParseDocument, and also returns a function that prefixes a
-// problem reported by a node with the file name, line and column of the key concerned.
+// problem reported by a node with the file name, line and column of the key concerned. It stops
+// early, and returns the context's error, if ctx is done.
 func ParseDocumentWithPositions(
-	name string, b []byte,
+	ctx context.Context, name string, b []byte,
 ) (doc fsm.Document, locate func(problem string) string, err error) {
-	r := &yamlfile.Report{File: yamlfile.File{Name: name}, EmptyFileHint: "add vips with at least one group"}
+	r := &yamlfile.Report{
+		File:          yamlfile.File{Name: name},
+		EmptyFileHint: "add vips with at least one group",
+		Cancelled:     ctx.Err,
+	}
 	cfg, err := parseAndCheck(r, b, Host{}, true)
 	if err != nil {
 		return doc, nil, err
@@ -164,8 +173,17 @@ func ParseDocumentWithPositions(
 }
 
 // Warnings returns the settings in doc that are valid but probably unintended, such as those that
-// give up the single-owner guarantee or have no effect. It is a pure function.
+// give up the single-owner guarantee or have no effect. It is a pure function. After maxNotes
+// warnings, a last one counts the rest.
 func Warnings(doc fsm.Document) []Problem {
+	all := allWarnings(doc)
+	if len(all) <= maxNotes {
+		return all
+	}
+	return append(slices.Clone(all[:maxNotes]), omittedNotes(len(all)-maxNotes, "warnings"))
+}
+
+func allWarnings(doc fsm.Document) []Problem {
 	used := map[string]bool{}
 	for _, g := range doc.Groups {
 		for _, name := range g.Checks {
@@ -197,8 +215,9 @@ func Warnings(doc fsm.Document) []Problem {
 		}
 	}
 	for _, g := range doc.Groups {
+		vips := slicesx.Set(g.Addrs())
 		for _, name := range g.Checks {
-			if addr := targets[name]; slices.Contains(g.Addrs(), addr) {
+			if addr := targets[name]; vips[addr] {
 				out = append(out, Problem{
 					Path:  "checks." + name,
 					Value: addr.String(),

@@ -27,7 +27,7 @@ func (c *checker) checkGroups() {
 	}
 	routers := NewRouterIndex(addresses)
 	for i, v := range vips.items {
-		if !v.isValid() {
+		if !v.isValid() || c.IsDone() {
 			continue
 		}
 		g := &groups[i]

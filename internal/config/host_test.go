@@ -360,7 +360,7 @@ func TestRouteConflictsWithHost(t *testing.T) {
 			"duplicates a rule that already exists on this host"},
 		{"rules: [{from: 10.0.0.200/32, table: 7}]", ""},
 	} {
-		doc, locate, err := ParseDocumentWithPositions("d.yaml",
+		doc, locate, err := ParseDocumentWithPositions(t.Context(), "d.yaml",
 			[]byte("vips:\n  web:\n    addresses: [10.0.0.200/16, '2001:db8::1/128']\n    interface: eth0\n    "+
 				tt.group+"\n"))
 		must.Do(t, err)

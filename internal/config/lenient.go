@@ -173,6 +173,9 @@ func (k *key) splitList(n *yaml.Node) []*yaml.Node {
 			}
 		}
 		for _, w := range words {
+			if len(out) > maxValues {
+				return out // enough for the reader to refuse the file
+			}
 			out = append(out, yamlfile.StringAt(n, w))
 		}
 	}
@@ -219,5 +222,5 @@ func (r *reader) recordNormalized(n, canonical *yaml.Node, v *value) {
 		return
 	}
 	text := fmt.Sprintf("%s is interpreted as %s", yamlfile.Printable(n.Value), yamlfile.FormatInline(canonical))
-	r.normalized = append(r.normalized, r.Error(yamlfile.NodePos(n), v.path, text, "", "").Error())
+	r.normalized.add(r.Error(yamlfile.NodePos(n), v.path, text, "", ""))
 }

@@ -9,6 +9,7 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
+	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config/values"
 	"github.com/quorate/quorate/internal/config/yamlfile"
 )
@@ -152,14 +153,20 @@ func (r *reader) addItem(n *yaml.Node, parent *value, path string) *value {
 }
 
 func (r *reader) readList(items []*yaml.Node, v *value, to reflect.Value) {
-	if len(items) == 0 {
-		return
-	}
-	to.Set(reflect.MakeSlice(to.Type(), len(items), len(items)))
+	to.SetZero()
 	for i, n := range items {
+		if !r.admit(n) {
+			return
+		}
+		to.Grow(1)
+		to.SetLen(i + 1)
 		r.readElement(n, r.addItem(n, v, fmt.Sprintf("%s[%d]", v.path, i)), to.Index(i))
 	}
 }
+
+// maxEntryName is the length of a section's name beyond which a file is not examined further, because
+// the path of every value in the section repeats the name. Much shorter names are invalid too.
+const maxEntryName = 256
 
 // readNamedSections decodes a mapping from names to sections into a slice of structs, storing each
 // name in the struct's Name field.
@@ -168,10 +175,18 @@ func (r *reader) readNamedSections(n *yaml.Node, v *value, to reflect.Value) {
 	entries, empty := r.reportUnindented(entries, v.path, func(_, e yamlfile.Entry) bool {
 		return v.key.nested.find(e.Name) != nil
 	})
-	if !ok || empty != nil {
+	if !ok || len(empty) > 0 {
 		v.state = stateInvalid
 	}
 	for _, e := range entries {
+		if !r.admit(e.Key) {
+			return
+		}
+		if len(e.Name) > maxEntryName {
+			r.Abandon(yamlfile.NodePos(e.Key), fmt.Sprintf("the name of a %s must be at most %d bytes long",
+				v.key.entryNoun, fsm.MaxGroupName), "use a shorter name")
+			return
+		}
 		item := r.addEntry(e, v, values.CheckName)
 		elem := reflect.New(to.Type().Elem()).Elem()
 		elem.FieldByName("Name").SetString(e.Name)
@@ -188,6 +203,9 @@ func (r *reader) readNodePriorities(n *yaml.Node, v *value, to reflect.Value) {
 		to.Set(reflect.MakeMap(to.Type()))
 	}
 	for _, e := range entries {
+		if !r.admit(e.Key) {
+			return
+		}
 		item := r.addEntry(e, v, values.CheckNodeName)
 		item.pos = yamlfile.NodePos(e.Value)
 		if v.key.kind == kindVRRPPriority {
@@ -235,6 +253,9 @@ func (r *reader) readCommand(n *yaml.Node, v *value, to reflect.Value) {
 	}
 	words := make([]string, len(n.Content))
 	for i, w := range n.Content {
+		if !r.admit(w) {
+			return
+		}
 		item := r.addItem(w, v, fmt.Sprintf("%s[%d]", v.path, i))
 		r.readScalar(w, item, reflect.ValueOf(&words[i]).Elem())
 		if text, hint := values.CheckArgument(words[i], i == 0); text != "" && item.isValid() && !r.typeCheckOnly {

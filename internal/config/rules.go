@@ -63,10 +63,13 @@ var ruleHints = map[fsm.ProblemCode]ruleHint{
 	fsm.ProblemDuplicate:        {"", "remove one of them"},
 }
 
-// checkDocumentRules reports the violations that fsm.Document.CodedProblems finds, with file
+// checkDocumentRules reports the violations that fsm.Document.AllProblems finds, with file
 // positions and hints. It skips those that follow from an error that was already reported.
 func (c *checker) checkDocumentRules() {
-	for _, p := range c.cfg.Document.CodedProblems() {
+	for p := range c.cfg.Document.AllProblems() {
+		if c.IsDone() {
+			return
+		}
 		rule := ruleHints[p.Code]
 		if c.election == ElectVRRP && p.Code == fsm.ProblemPolicyMismatch {
 			// With `election: vrrp`, groups that must be together need not agree on placement and
@@ -143,11 +146,14 @@ func (v *value) hasError() bool {
 // referenceHint returns the hint for a reference to an undefined group or health check, or for a
 // route source that is not a VIP of the group.
 func (c *checker) referenceHint(v *value) string {
+	if c.IsFull() {
+		return "" // the error is only counted
+	}
 	switch v.key.kind {
 	case kindGroup:
-		return undefinedNameHint(v.text, c.root.child("vips"), "define it under vips, or correct the name")
+		return c.undefinedNameHint(v.text, c.root.child("vips"), "define it under vips, or correct the name")
 	case kindCheck:
-		return undefinedNameHint(v.text, c.root.child("checks"), "define it under checks: at the top level of the file")
+		return c.undefinedNameHint(v.text, c.root.child("checks"), "define it under checks: at the top level of the file")
 	case kindAddress:
 		var own []string
 		route := c.enclosingSection(v.path)
@@ -156,18 +162,27 @@ func (c *checker) referenceHint(v *value) string {
 			if p, ok := item.child("address").parsed.(netip.Prefix); ok && p.Addr().Is4() == to.Addr().Is4() {
 				own = append(own, p.Addr().String())
 			}
+			if len(own) == 5 {
+				break
+			}
 		}
-		return "use " + strings.Join(own[:min(len(own), 5)], " or ") + ", or omit the key"
+		return "use " + strings.Join(own, " or ") + ", or omit the key"
 	}
 	return ""
 }
 
+// maxNameComparisons limits how many names are compared to find suggestions for one file.
+const maxNameComparisons = 20_000
+
 // undefinedNameHint suggests the defined name that is closest to name. If none is close, it returns
 // hint followed by up to ten defined names.
-func undefinedNameHint(name string, definitions *value, hint string) string {
+func (c *checker) undefinedNameHint(name string, definitions *value, hint string) string {
 	known := slicesx.Map(definitions.items, func(v *value) string { return v.name })
-	if near, ok := values.Nearest(name, known); ok {
-		return "did you mean " + near + "?"
+	if c.nameComparisons < maxNameComparisons {
+		c.nameComparisons += len(known)
+		if near, ok := values.Nearest(name, known); ok {
+			return "did you mean " + near + "?"
+		}
 	}
 	if len(known) > 0 {
 		hint += "; defined names: " + humanize.Join(known[:min(len(known), 10)])

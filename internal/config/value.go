@@ -17,7 +17,9 @@ type value struct {
 	parsed       any               // parsed value of a scalar
 	name         string            // name of the entry in a formMap mapping
 	shorthandFor *section          // the section that this scalar is shorthand for, if any
-	keys         map[string]*value // children of a section
+	section      *section          // the definition of a section's keys
+	shorthand    bool              // the section is written as the plain value of its first key
+	keys         map[string]*value // children of a section, except the absent ones
 	items        []*value          // elements of a list or formMap mapping, in file order
 }
 
@@ -53,5 +55,18 @@ func (v *value) child(name string) *value {
 	if in, ok := v.keys[name]; ok {
 		return in
 	}
+	if v.section != nil {
+		if k := v.section.find(name); k != nil {
+			return v.absentChild(k)
+		}
+	}
 	return &value{state: stateAbsent, path: yamlfile.JoinPath(v.path, name)}
+}
+
+// absentChild returns the value of key k of section v for a file that omits the key.
+func (v *value) absentChild(k *key) *value {
+	if v.shorthand {
+		return &value{key: k, state: stateAbsent, path: v.path, shorthandFor: v.section}
+	}
+	return &value{key: k, state: stateAbsent, path: yamlfile.JoinPath(v.path, k.name)}
 }

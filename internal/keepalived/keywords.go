@@ -59,8 +59,12 @@ func isOff(arg string) bool { return arg == "off" || arg == "false" || arg == "n
 var conflictMarker = regexp.MustCompile(`^(<{7}|={7}|>{7})$`)
 
 // suggestKeyword returns a message suffix that suggests the known keyword closest to word, or "" if
-// none is close.
-func suggestKeyword(known grammar.Keywords, word string) string {
+// none is close or maxSuggestions words have been looked up.
+func (st *importState) suggestKeyword(known grammar.Keywords, word string) string {
+	if st.suggestions == maxSuggestions {
+		return ""
+	}
+	st.suggestions++
 	if near, ok := values.Nearest(word, slices.Sorted(maps.Keys(known))); ok {
 		return "; did you mean " + near + "?"
 	}
@@ -71,11 +75,11 @@ func (n *node) reportUnknown(known grammar.Keywords, scope string, s *statement)
 	text := fmt.Sprintf("unknown keyword %q %s", s.keyword(), scope)
 	if s.hasBlock {
 		text += "; keepalived treats its } as the end of the enclosing block, so the rest of that block has no effect"
-		n.reject(s, text+suggestKeyword(known, s.keyword()), "correct or remove it, or skip it with --lenient")
+		n.reject(s, text+n.suggestKeyword(known, s.keyword()), "correct or remove it, or skip it with --lenient")
 		return
 	}
 	n.HasUnknown = true
-	text += ": ignored by keepalived and by the import" + suggestKeyword(known, s.keyword())
+	text += ": ignored by keepalived and by the import" + n.suggestKeyword(known, s.keyword())
 	if conflictMarker.MatchString(s.keyword()) {
 		text = "unresolved merge conflict: keepalived reads both sides, and the later one usually wins; keep only one side"
 	}

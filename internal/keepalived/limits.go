@@ -11,6 +11,9 @@ import (
 const (
 	maxTokens   = 1_000_000 // words and braces per node
 	maxFindings = 200_000
+	// maxSuggestions is the number of unknown keywords for which a correction is looked up. Each
+	// lookup compares the word with every keyword of its block.
+	maxSuggestions = 500
 	// maxCopiedBytes limits the total size of tracking settings that are written once but copied
 	// many times. For example, each tracking entry of a sync group is copied to each member, so the
 	// total grows with the product of the two counts.

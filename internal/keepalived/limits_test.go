@@ -60,6 +60,23 @@ func TestTranslationLimits(t *testing.T) {
 	}
 }
 
+// TestSuggestionsAreLimited checks that every unknown keyword is reported, but that the costly search
+// for a correction ends.
+func TestSuggestionsAreLimited(t *testing.T) {
+	const unknown = 3 * maxSuggestions
+	res := must.Get(importText("global_defs {\n" + numberedLines(unknown, "vrrp_garp_master_delayNUM 1") + "}\n" +
+		instanceOn("eth0", firstVIP)))(t)
+	var reported, suggested int
+	for _, f := range res.Report.Findings {
+		reported += strings.Count(f.Text, "unknown keyword")
+		suggested += strings.Count(f.Text, "did you mean")
+	}
+	if reported != unknown || suggested != maxSuggestions {
+		t.Errorf("Import() reported %d unknown keywords with %d suggestions, want %d and %d",
+			reported, suggested, unknown, maxSuggestions)
+	}
+}
+
 // TestLongListsScaleLinearly checks that four times as many entries take about four times the
 // allocations, not sixteen times.
 func TestLongListsScaleLinearly(t *testing.T) {

@@ -1,6 +1,9 @@
 package values
 
-import "strings"
+import (
+	"slices"
+	"strings"
+)
 
 // Nearest returns the word in known that key is most likely a misspelling of. It returns false if
 // even the closest word requires changing more than a third of the characters, although one edit is
@@ -9,11 +12,14 @@ func Nearest(key string, known []string) (string, bool) {
 	if len(key) > 80 {
 		return "", false
 	}
-	fold := func(s string) string { return strings.ReplaceAll(strings.ToLower(s), "-", "_") }
+	folded := strings.ReplaceAll(strings.ToLower(key), "-", "_")
 	best := ""
 	cost := 1 + max(1, len(key)/3)
 	for _, k := range known {
-		if d := editDistance(fold(key), k); d < cost {
+		if len(k)-len(folded) >= cost || len(folded)-len(k) >= cost {
+			continue // the distance is at least the difference in length
+		}
+		if d := editDistance(folded, k, cost); d < cost {
 			best = k
 			cost = d
 		}
@@ -22,15 +28,17 @@ func Nearest(key string, known []string) (string, bool) {
 }
 
 // editDistance returns the number of insertions, deletions, substitutions and transpositions of
-// adjacent bytes that turn a into b.
-func editDistance(a, b string) int {
-	var older []int
-	prev := make([]int, len(b)+1)
+// adjacent bytes that turn a into b. If that is limit or more, it may return limit instead.
+func editDistance(a, b string, limit int) int {
+	width := len(b) + 1
+	rows := make([]int, 3*width)
+	older := rows[:width]
+	prev := rows[width : 2*width]
+	row := rows[2*width:]
 	for j := range prev {
 		prev[j] = j
 	}
 	for i := 1; i <= len(a); i++ {
-		row := make([]int, len(b)+1)
 		row[0] = i
 		for j := 1; j <= len(b); j++ {
 			change := prev[j-1]
@@ -43,8 +51,10 @@ func editDistance(a, b string) int {
 				row[j] = min(row[j], older[j-2]+1)
 			}
 		}
-		older = prev
-		prev = row
+		if slices.Min(row) >= limit { // the minimum of a row never decreases
+			return limit
+		}
+		older, prev, row = prev, row, older
 	}
 	return prev[len(b)]
 }

@@ -85,6 +85,6 @@ const HintConvertToUTF8 = "save the file as UTF-8, or convert it: iconv -f WINDO
 
 // posAfter returns the position of the character that follows before, a prefix of the file.
 func posAfter(before []byte) Pos {
-	lines := lineBreak.Split(strings.ToValidUTF8(string(before), "\ufffd"), -1)
+	lines := splitLines(strings.ToValidUTF8(string(before), "\ufffd"))
 	return Pos{len(lines), 1 + utf8.RuneCountInString(lines[len(lines)-1])}
 }

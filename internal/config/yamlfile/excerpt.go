@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"unicode"
 	"unicode/utf8"
 
@@ -13,12 +14,23 @@ import (
 )
 
 // A source holds the lines of a file, for excerpts in error messages.
-type source struct{ lines []string }
+type source struct {
+	lines []string
+	// lastMasked caches the last result of maskedLine. All errors may be on one very long line.
+	lastMasked atomic.Pointer[numberedLine]
+}
 
-// lineBreak matches the line breaks that the YAML parser recognizes.
-var lineBreak = regexp.MustCompile("\r\n|[\n\r\u0085\u2028\u2029]")
+type numberedLine struct {
+	number int
+	text   []rune
+}
 
-func newSource(text string) *source { return &source{lineBreak.Split(text, -1)} }
+// toNewlines replaces the line breaks that the YAML parser recognizes.
+var toNewlines = strings.NewReplacer("\r\n", "\n", "\r", "\n", "\u0085", "\n", "\u2028", "\n", "\u2029", "\n")
+
+func splitLines(text string) []string { return strings.Split(toNewlines.Replace(text), "\n") }
+
+func newSource(text string) *source { return &source{lines: splitLines(text)} }
 
 // runeAt returns the character at p, or zero if p is out of range.
 func (s *source) runeAt(p Pos) rune {
@@ -66,7 +78,7 @@ func (e *Error) excerpt(width int) (line, mark string) {
 		return "", ""
 	}
 	all := e.src.maskedLine(e.Line)
-	if strings.TrimSpace(string(all)) == "" {
+	if !slices.ContainsFunc(all, func(r rune) bool { return !unicode.IsSpace(r) }) {
 		return "", "" // the parser reached the end of the file while expecting more
 	}
 	start := min(max(e.Column-1, 0), len(all))
@@ -171,8 +183,17 @@ var secretKey = regexp.MustCompile(`(?i)(pas{1,3}w|pswd|pwd|passphrase|auth_pass
 
 // maskedLine returns the given line with passwords masked. Because the end of a malformed value
 // cannot be determined, it masks everything after a password key, as well as lines that may
-// continue the value.
+// continue the value. The caller must not modify the result.
 func (s *source) maskedLine(line int) []rune {
+	last := s.lastMasked.Load()
+	if last == nil || last.number != line {
+		last = &numberedLine{line, s.mask(line)}
+		s.lastMasked.Store(last)
+	}
+	return last.text
+}
+
+func (s *source) mask(line int) []rune {
 	plain := s.lines[line-1]
 	text := []rune(plain)
 	for before := line - 1; before > 0 && before > line-20; before-- {

@@ -41,7 +41,7 @@ func (r *Report) Parse(b []byte) *yaml.Node {
 	if !ok {
 		return nil
 	}
-	loader, err := yaml.NewLoader(bytes.NewReader(b))
+	loader, err := yaml.NewLoader(cancellableReader{bytes.NewReader(b), r})
 	if err != nil {
 		r.addFileError(Pos{}, err.Error(), "")
 		return nil
@@ -84,6 +84,19 @@ func (r *Report) Parse(b []byte) *yaml.Node {
 	return root
 }
 
+// A cancellableReader makes the YAML parser fail once the report's caller has cancelled.
+type cancellableReader struct {
+	io.Reader
+	report *Report
+}
+
+func (c cancellableReader) Read(p []byte) (int, error) {
+	if err := c.report.cancelErr(); err != nil {
+		return 0, err
+	}
+	return c.Reader.Read(p)
+}
+
 // implicitTags lists the tags that YAML assigns to values without an explicit tag.
 var implicitTags = []string{"!!str", "!!int", "!!float", "!!bool", "!!null", "!!map", "!!seq"}
 
@@ -122,7 +135,7 @@ func (r *Report) Entries(n *yaml.Node, path string) ([]Entry, bool) {
 	}
 	var out []Entry
 	first := map[string]Pos{}
-	for i := 0; i+1 < len(n.Content); i += 2 {
+	for i := 0; i+1 < len(n.Content) && !r.IsDone(); i += 2 {
 		k := n.Content[i]
 		v := n.Content[i+1]
 		if k.Kind != yaml.ScalarNode || (k.ShortTag() != "!!str" && k.ShortTag() != "!!int") {
