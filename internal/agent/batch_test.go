@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/vipctl"
 )
@@ -188,5 +189,79 @@ func TestResetsOnOneLink(t *testing.T) {
 	worker.jobs[0]()
 	if want := []netip.Addr{netip.MustParseAddr("fe80::1%red")}; !slices.Equal(h.reset, want) {
 		t.Errorf("ResetConnections was called for %v, want %v", h.reset, want)
+	}
+}
+
+// A countingHost counts the calls whose cost does not depend on their number of addresses.
+type countingHost struct {
+	Nop
+	lookups, resets, announcements, addrs int
+}
+
+func (h *countingHost) LinkByName(name string, _ netip.Addr) (string, error) {
+	h.lookups++
+	return name, nil
+}
+
+func (h *countingHost) ResetConnections(addrs []netip.Addr) error {
+	h.resets++
+	h.addrs += len(addrs)
+	return nil
+}
+
+func (h *countingHost) Announce(_ string, addrs []netip.Addr) error {
+	h.announcements++
+	h.addrs += len(addrs)
+	return nil
+}
+
+// A queueExecutor collects the jobs of all workers for the test to run later.
+type queueExecutor struct{ deferredExecutor }
+
+func (e *queueExecutor) SubmitLAN(job func()) { e.SubmitHost(job) }
+func (e *queueExecutor) SubmitTask(_ time.Duration, job func(context.Context)) {
+	e.SubmitHost(func() { job(context.Background()) })
+}
+
+// The same effect for many groups takes few calls of the host, and each group gets its result.
+func TestManyGroupsShareHostCalls(t *testing.T) {
+	const groups = 2 * vipctl.AnnounceBurstSize
+	for _, tt := range []struct {
+		name   string
+		effect func(group string, at vipctl.Address) core.Effect
+		want   countingHost
+	}{
+		{"lookup on two interfaces", func(group string, at vipctl.Address) core.Effect {
+			link := fmt.Sprint("eth", at.Prefix.Addr().As4()[3]%2)
+			return core.ResolveLinks{Group: fsm.Group{Name: group, Interface: link, Addresses: []netip.Prefix{at.Prefix}}}
+		}, countingHost{lookups: 2}},
+		{"handover", func(group string, at vipctl.Address) core.Effect {
+			return core.ResetConnections{Group: group, Addrs: []netip.Addr{at.Prefix.Addr()}}
+		}, countingHost{resets: 1, addrs: groups}},
+		{"removal", func(group string, at vipctl.Address) core.Effect {
+			return core.Ensure{Group: group, Remove: core.Resources{Addrs: []vipctl.Address{at}}, ResetConns: true}
+		}, countingHost{resets: 1, addrs: groups}},
+		{"announcement", func(group string, at vipctl.Address) core.Effect {
+			return core.Announce{Group: group, Addrs: []vipctl.Address{at}, Until: 2, First: true}
+		}, countingHost{announcements: 2, addrs: groups}},
+	} {
+		h := &countingHost{}
+		worker := &queueExecutor{}
+		a := New(Config{Now: func() election.Instant { return 1 }, Host: h, VRRP: Nop{}, Executor: worker})
+		var effects []core.Effect
+		for i := range groups {
+			prefix := netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 0, 0, byte(i)}), 32)
+			effects = append(effects, tt.effect(fmt.Sprint("g", i), vipctl.Address{Link: "eth0", Prefix: prefix}))
+		}
+		a.perform(effects)
+		for i := 0; i < len(worker.jobs); i++ { // jobs can submit more jobs
+			worker.jobs[i]()
+		}
+		if *h != tt.want {
+			t.Errorf("%s of %d groups: host calls = %+v, want %+v", tt.name, groups, *h, tt.want)
+		}
+		if got := len(a.replies.drain()); got != groups {
+			t.Errorf("%s of %d groups: results = %d, want one for each", tt.name, groups, got)
+		}
 	}
 }

@@ -77,6 +77,9 @@ func (a *Agent) handlePrefix(items []any) int {
 // handleItem processes one mailbox item, which is an event or a query.
 func (a *Agent) handleItem(item any) {
 	switch item := item.(type) {
+	case core.Applied:
+		a.hasManyGroups.Store(len(item.State.Document.Groups) >= core.ManyGroups)
+		a.step(a.eventTime(), item)
 	case core.Event:
 		a.step(a.eventTime(), item)
 	case func():

@@ -27,17 +27,25 @@ var (
 // cluster. Each starts from the result of the previous one.
 var scenes = []struct {
 	name string
-	play func(w *World)
+	// budget is the number of statements per group that the scene may take with 1,000 groups.
+	budget int
+	play   func(w *World)
 }{
-	{"apply", func(w *World) {
+	{"apply", 200_000, func(w *World) {
 		if *sceneGroups > 1 {
 			w.apply(Document(*sceneGroups))
 			w.Run(5 * time.Second)
 		}
 	}},
-	{"idle", func(w *World) { w.Run(2 * time.Second) }},
-	{"lose the owner", func(w *World) {
+	{"idle", 46_000, func(w *World) { w.Run(2 * time.Second) }},
+	{"lose the owner", 70_000, func(w *World) {
 		w.Owner(Address(0).Addr()).Kill()
+		w.Run(2 * time.Second)
+	}},
+	{"cold start and drain", 245_000, func(w *World) {
+		w.restartAll()
+		w.Run(3 * time.Second)
+		w.drain(w.Owner(Address(0).Addr()))
 		w.Run(2 * time.Second)
 	}},
 }
@@ -117,14 +125,19 @@ func profile(t *testing.T, program string, scenes, nodes, groups int) work {
 }
 
 // TestWorkScalesLinearly checks that ten times as many groups or nodes take about ten times the
-// work. It counts executed statements instead of time, so machine load does not affect it.
+// work, and that the work per group stays within the budget of each scene. It counts executed statements instead of time, so machine load does not affect it.
 func TestWorkScalesLinearly(t *testing.T) {
 	tier.Long(t)
 	program := buildWithCounters(t)
 	few := measureScenes(t, program, 0, len(scenes)-1, 3, 100)
 	many := measureScenes(t, program, 0, len(scenes)-1, 3, 1000)
 	for i, s := range scenes {
-		t.Run(s.name+", groups", func(t *testing.T) { wantLinear(t, 16, few[i], many[i]) })
+		t.Run(s.name+", groups", func(t *testing.T) {
+			wantLinear(t, 16, few[i], many[i])
+			if got := many[i].sum() / 1000; got > s.budget {
+				t.Errorf("statements executed per group, with 1,000 groups = %d, want at most %d", got, s.budget)
+			}
+		})
 	}
 	t.Run("idle, nodes", func(t *testing.T) { // every node periodically scans the list of all nodes
 		wantLinear(t, 25, measureScenes(t, program, 1, 1, 10, 1)[0], measureScenes(t, program, 1, 1, 100, 1)[0])

@@ -25,6 +25,7 @@ type startLimiter struct {
 	starting       []*group // the groups that were allowed to start; some may have finished since
 	deferred       []*group // the groups that were not, in order
 	startsThisTick int
+	lastProbeAt    election.Instant // when admitProbe last admitted a group
 	latestDeadline election.Instant // the latest lease deadline of any group on this host
 }
 
@@ -41,6 +42,19 @@ func (gs *Groups) admitStart(g *group) bool {
 	}
 	l.starting = append(l.starting, g)
 	l.startsThisTick++
+	return true
+}
+
+// admitProbe reports whether a group may begin with its conflict probe now, as new groups do. If
+// not, the next tick asks again. While the event loop is saturated, the groups wait and then go
+// together: a renewal is much cheaper if no group has changed since the last one. The wait ends
+// before the leader replaces an owner that makes no progress.
+func (gs *Groups) admitProbe() bool {
+	waited := gs.shared.Since(gs.starts.lastProbeAt)
+	if gs.shared.IsSaturated() && waited > 0 && waited < (election.TakeoverTimeoutLeases-1)*gs.shared.Lease {
+		return false
+	}
+	gs.starts.lastProbeAt = gs.shared.Now
 	return true
 }
 

@@ -23,6 +23,12 @@ const (
 	// failoverWindowFactor multiplies the limit on groups being brought up at once. It applies to
 	// groups that had an owner before, because their clients are waiting.
 	failoverWindowFactor = 8
+	// maxPlannedMoves caps that limit for groups that are served until they move. Nobody waits for
+	// them, and their owner must keep renewing the others.
+	maxPlannedMoves = 256
+	// maxUncommitted limits the assignments that are proposed and not yet applied. Each takes
+	// goroutines, which compete with the leader's event loop.
+	maxUncommitted = 256
 	// openingTimeout is how long a new group counts against the limit on groups being brought up at
 	// once. A group that takes longer might never come up, and must not block others. A group that
 	// had an owner before counts for only one lease duration.
@@ -48,10 +54,11 @@ type admission struct {
 	// late with its lease renewals, but other programs or a bad network can make that last
 	// indefinitely. Some groups are therefore assigned after admitInterval regardless. The interval
 	// doubles each time, up to maxAdmitInterval, until the nodes recover.
-	lastAdmitted  election.Instant
-	admitInterval time.Duration
-	hasWaiting    bool // a group is waiting for admission
-	progressed    bool // a group has come up since owners were last assigned
+	lastAdmitted    election.Instant
+	admitInterval   time.Duration
+	hasWaiting      bool // a group is waiting for admission
+	failoverWaiting bool // one of those groups is failing over
+	progressed      bool // a group has come up since owners were last assigned
 	// lastOpened holds the time at which each node last started serving a group's VIPs.
 	lastOpened map[fsm.InstanceID]election.Instant
 	// responsiveSince is the time since which this node has been responsive enough to detect the
@@ -106,9 +113,31 @@ func (a *admission) isOverloaded() bool {
 }
 
 // isBackingOff reports whether the leader must delay assigning owners to new groups, because a node
-// was recently late with its lease renewals.
+// was recently late with its lease renewals or the leader's own event loop is saturated.
 func (a *admission) isBackingOff() bool {
-	return a.shared.Now < a.backoffUntil && a.shared.Since(a.lastAdmitted) < a.admitInterval
+	overloaded := a.shared.Now < a.backoffUntil || a.shared.IsSaturated()
+	return overloaded && a.shared.Since(a.lastAdmitted) < a.admitInterval
+}
+
+// isPlanned reports whether a group that moves for this reason is fully served until then.
+func isPlanned(reason fsm.Reason) bool {
+	return reason == fsm.ReasonDrain || reason == fsm.ReasonPreempt || reason == fsm.ReasonConfigChanged ||
+		reason == fsm.ReasonAntiAffinity
+}
+
+// limit returns the number of groups being brought up at which a move for the given reason waits.
+func (a *admission) limit(reason fsm.Reason) int {
+	switch {
+	case reason == fsm.ReasonFirstOwner && a.isBackingOff():
+		return 0
+	case reason == fsm.ReasonFirstOwner:
+		return a.window
+	case isPlanned(reason) && a.shared.IsSaturated():
+		return minWindow * failoverWindowFactor
+	case isPlanned(reason):
+		return min(a.window*failoverWindowFactor, maxPlannedMoves)
+	}
+	return a.window * failoverWindowFactor
 }
 
 // recordAdmitted records that new groups were assigned.
@@ -131,39 +160,37 @@ func (c *Controller) AdmitWaiting() {
 // are proposed again after some groups have come up.
 func (c *Controller) admit(moves []fsm.Assign) (admitted []fsm.Assign) {
 	c.Admission.hasWaiting = false
+	c.Admission.failoverWaiting = false
 	c.Admission.progressed = false
 	if len(moves) == 0 {
 		return nil
 	}
 	moved := make(map[string]bool, len(moves))
-	inFlight := 0
+	uncommitted := 0
 	for _, a := range moves {
 		moved[a.Group] = true
 		if c.isAssignInFlight(a.Group) {
-			inFlight++
+			uncommitted++
 		}
 	}
+	inFlight := uncommitted
 	for name, a := range c.shared.State.Assignments {
 		if !moved[name] && !a.Owner.IsZero() && c.isOpening(name) {
 			inFlight++
 		}
 	}
-	backingOff := c.Admission.isBackingOff()
 	admittedNew := false
 	for _, a := range moves {
-		limit := c.Admission.window
-		if a.Reason != fsm.ReasonFirstOwner {
-			limit *= failoverWindowFactor
-		} else if backingOff {
-			limit = 0
-		}
 		switch {
 		case c.isAssignInFlight(a.Group):
-		case inFlight >= limit:
+		case inFlight >= c.Admission.limit(a.Reason), uncommitted >= maxUncommitted:
 			c.Admission.hasWaiting = true
+			urgent := a.Reason != fsm.ReasonFirstOwner && !isPlanned(a.Reason)
+			c.Admission.failoverWaiting = c.Admission.failoverWaiting || urgent
 		default:
 			admitted = append(admitted, a)
 			inFlight++
+			uncommitted++
 			admittedNew = admittedNew || a.Reason == fsm.ReasonFirstOwner
 		}
 	}

@@ -58,10 +58,12 @@ func (c *Controller) lostNodes() (lost []fsm.InstanceID) {
 }
 
 // DecideSoon calls Decide as soon as the rate limit allows, which is usually at once, and no later
-// than the next tick. If a node has been lost since the last decision, the limit does not apply.
+// than the next tick. The limit does not apply if a node has been lost since the last decision, or
+// if groups are waiting to fail over and the event loop has time.
 func (c *Controller) DecideSoon() {
 	allowedAt := c.pacer.repaidAt.Add(-(decisionBurst - 1) * c.decisionCost())
-	if c.shared.Now < allowedAt && slices.Equal(c.pacer.lost, c.lostNodes()) {
+	mayProceed := c.shared.Leader.Self && c.Admission.failoverWaiting && !c.shared.IsSaturated()
+	if c.shared.Now < allowedAt && !mayProceed && slices.Equal(c.pacer.lost, c.lostNodes()) {
 		c.pacer.dueAt = allowedAt
 		return
 	}

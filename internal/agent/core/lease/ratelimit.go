@@ -34,6 +34,9 @@ func (l *renewalLimiter) recordSend(s *core.NodeState, groups int, isRetransmit 
 	}
 	usual := min(time.Duration(groups)*costPerGroup, s.RenewInterval/2)
 	l.gap = max(usual, s.PassCost(groups))
+	if s.IsSaturated() && groups >= core.ManyGroups {
+		l.gap = s.MaxPassCost()
+	}
 	l.isCostly = l.gap > usual
 	l.repaidAt = max(l.repaidAt, s.Now).Add(l.gap)
 }
