@@ -191,6 +191,12 @@ func (fd *FailureDetector) SinceLastDatagram(now Instant, id fsm.InstanceID) tim
 	return now.Sub(at)
 }
 
+// Receives reports whether node receiver is known to have received a renewal from node sender within
+// the longer of their two silence timeouts. For another node, that takes a recent report from it.
+func (fd *FailureDetector) Receives(now Instant, receiver, sender fsm.InstanceID) bool {
+	return fd.receivesFrom(now, receiver, sender, max(fd.SilenceTimeout(receiver), fd.SilenceTimeout(sender)))
+}
+
 // receivesFrom reports whether voter has received from node id within the given duration, as far as
 // this node knows. A report that is a lease old is ignored, because the voter itself may be down.
 func (fd *FailureDetector) receivesFrom(now Instant, voter, id fsm.InstanceID, within time.Duration) bool {
@@ -206,8 +212,8 @@ func (fd *FailureDetector) receivesFrom(now Instant, voter, id fsm.InstanceID, w
 }
 
 // Lost reports whether node id is lost, and since when this node has known it. A node is lost if no
-// majority of the voters receives from it, or if it reports that it receives from no majority. In
-// both cases it gets no confirmations and cannot hold a group. Call Lost only while CanDeclareLost
+// majority of the voters receives from it, or if it reports that it receives from no majority of
+// those that do. In both cases it gets no confirmations and cannot hold a group. Call Lost only while CanDeclareLost
 // is true.
 //
 // A node that is unreachable only from the leader is not lost, so a network fault between the
@@ -230,16 +236,23 @@ func (fd *FailureDetector) isReachable(now Instant, id fsm.InstanceID, voters Vo
 }
 
 // reportsIsolation reports whether node id has recently reported that it receives from no majority
-// of the voters. An empty report, which does not even list the node itself, only means that the
-// node has just started.
+// of the voters that receive from it. Only those voters can confirm its lease. An empty report, which
+// does not even list the node itself, only means that the node has just started.
 func (fd *FailureDetector) reportsIsolation(now Instant, id fsm.InstanceID, voters VoterSet) bool {
 	r, ok := fd.reports[id]
 	if !ok || now.Sub(r.received) >= fd.SilenceTimeout(id) || len(r.renewalAge) == 0 {
 		return false
 	}
 	return !voters.MajorityMatches(func(v fsm.InstanceID) bool {
-		return v == id || r.receivesFrom(v, max(fd.maxSilence(v), fd.SilenceTimeout(id)))
+		return v == id || r.receivesFrom(v, max(fd.maxSilence(v), fd.SilenceTimeout(id))) && !fd.deniesReceiving(now, v, id)
 	})
+}
+
+// deniesReceiving reports whether a voter is known not to receive from node id. A voter whose reports
+// do not reach this node might well receive from it.
+func (fd *FailureDetector) deniesReceiving(now Instant, voter, id fsm.InstanceID) bool {
+	isKnown := voter == fd.self || fd.reportIsRecent(now, voter)
+	return isKnown && !fd.Receives(now, voter, id)
 }
 
 // HasQuorum reports whether this node receives from a majority of the voters, counting itself.

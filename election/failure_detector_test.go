@@ -35,7 +35,7 @@ func TestLostNeedsAMajority(t *testing.T) {
 	now := Instant(lease)
 	fd.RecordRenewal(now-msec, n2)
 	fd.RecordReport(now-msec, n2, lease, []PeerContact{{n1, 50 * time.Millisecond}, {n0, 0}})
-	fd.RecordReport(now-msec, n1, lease, []PeerContact{{n2, 0}})
+	fd.RecordReport(now-msec, n1, lease, []PeerContact{{n0, 0}, {n2, 0}})
 	if !fd.Unreachable(now, n1) {
 		t.Fatal("Unreachable(n1) = false after a lease without renewals, want true")
 	}
@@ -65,6 +65,20 @@ func TestIsolatedNodeIsLost(t *testing.T) {
 	fd.RecordReport(2*msec, n1, lease, []PeerContact{{n0, lease}, {n2, 0}})
 	if isLost(fd, 2*msec, n1) {
 		t.Fatal("Lost(n1) = true when n1 reports that it receives from a majority, want false")
+	}
+}
+
+// A node that sends only to one voter and receives only from another gets no confirmations.
+func TestNodeWithoutTwoWayPathIsLost(t *testing.T) {
+	fd := newReadyDetector(0)
+	fd.RecordReport(msec, n1, lease, []PeerContact{{n0, lease}, {n2, 0}})
+	fd.RecordReport(msec, n2, lease, []PeerContact{{n0, 0}, {n1, lease}})
+	if !isLost(fd, msec, n1) {
+		t.Fatal("Lost(n1) = false when it sends only to n0 and receives only from n2, want true")
+	}
+	fd.RecordReport(2*msec, n2, lease, []PeerContact{{n0, 0}, {n1, 0}})
+	if isLost(fd, 2*msec, n1) {
+		t.Fatal("Lost(n1) = true when n1 and n2 receive from each other, want false")
 	}
 }
 

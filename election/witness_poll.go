@@ -32,8 +32,14 @@ func (fd *FailureDetector) WitnessPollDelay() time.Duration { return fd.renew * 
 // receive from a majority of the voters. The other nodes conclude the same from this node's
 // renewals, and consider it lost.
 func (fd *FailureDetector) Isolated(now Instant, voters VoterSet) bool {
-	receives := func(v fsm.InstanceID) bool { return fd.receivesFrom(now, fd.self, v, fd.maxSilence(v)) }
-	return fd.CanDeclareLost(now) && !voters.IsZero() && !voters.MajorityMatches(receives)
+	responsive := func(v fsm.InstanceID) bool { return fd.IsResponsive(now, v) }
+	return fd.CanDeclareLost(now) && !voters.IsZero() && !voters.MajorityMatches(responsive)
+}
+
+// IsResponsive reports whether a voter's renewals arrive as often as they should while this node
+// needs its vote. Unlike Unreachable, it expects a shared witness to reply to every poll.
+func (fd *FailureDetector) IsResponsive(now Instant, voter fsm.InstanceID) bool {
+	return fd.receivesFrom(now, fd.self, voter, fd.maxSilence(voter))
 }
 
 // maxSilence returns how long a voter can be silent before it counts as unreachable for a node that
