@@ -42,7 +42,7 @@ func (m *Manager) sendRenewal(r election.Renewal, only []fsm.InstanceID) {
 		m.list.confirmAll = r.ConfirmAll()
 	}
 	var compact, skipped []netip.AddrPort
-	isRecipient := m.chooseRecipients(wantsLease, only)
+	isRecipient := m.chooseRecipients(r.Groups, wantsLease, only)
 	for _, n := range m.shared.Nodes() {
 		if n.ID == m.shared.Self.ID {
 			continue
@@ -72,18 +72,19 @@ func (m *Manager) sendRenewal(r election.Renewal, only []fsm.InstanceID) {
 
 // chooseRecipients returns a function that reports whether a peer gets the renewal that is about to
 // be sent. If only is not nil, it lists the recipients.
-func (m *Manager) chooseRecipients(wantsLease bool, only []fsm.InstanceID) func(fsm.Node) bool {
+func (m *Manager) chooseRecipients(groups []election.GroupState, wantsLease bool, only []fsm.InstanceID) func(fsm.Node) bool {
 	if only != nil {
 		return func(n fsm.Node) bool { return slices.Contains(only, n.ID) }
 	}
+	withhold := m.withholdsFromWitness(groups)
 	// The peers that are skipped need no renewal, so their requests for one are void.
 	clear(m.retransmit.missedBy)
 	skipWitness := m.canSkipWitness(wantsLease)
-	if !skipWitness {
+	if !skipWitness && !withhold {
 		m.witness.lastSent = m.shared.Now
 	}
 	return func(n fsm.Node) bool {
-		if skipWitness && m.wantsFewRenewals(n) {
+		if skipWitness && m.wantsFewRenewals(n) || withhold && n.Role == fsm.Witness {
 			return false
 		}
 		return wantsLease || m.needsRenewal(n.ID)

@@ -201,7 +201,7 @@ func (m *Manager) planRetransmits() (due []fsm.InstanceID) {
 func (m *Manager) retransmitTime(id fsm.InstanceID, unconfirmed election.Instant) (at election.Instant) {
 	p := m.retransmit.paths[id]
 	node, isMember := m.shared.State.Nodes[id]
-	if p == nil || !isMember {
+	if p == nil || !isMember || node.Role == fsm.Witness && m.hasBeenStranded() {
 		return 0
 	}
 	minInterval := max(m.shared.RenewInterval/maxRetransmits, time.Millisecond)

@@ -1,0 +1,21 @@
+package lease
+
+const (
+	// heavyLossLevel is the format version from which nodes report election.Health.HeavyLoss.
+	heavyLossLevel = 8
+	// A node reports heavy loss from when its estimate reaches heavyLossBegins until it falls below
+	// heavyLossEnds. Retransmission keeps a lease at much higher loss, but the estimate is noisy and
+	// needs some seconds to rise.
+	heavyLossBegins = 0.3
+	heavyLossEnds   = 0.15
+)
+
+// updateHeavyLoss decides whether this node reports heavy packet loss. Voters that have fallen silent
+// count with their last measurement, because heavy loss itself causes such silences.
+func (m *Manager) updateHeavyLoss() {
+	threshold := heavyLossBegins
+	if m.shared.HeavyLoss {
+		threshold = heavyLossEnds
+	}
+	m.shared.HeavyLoss = m.shared.State.Level >= heavyLossLevel && m.majorityLoss(m.shared.StartedAt) >= threshold
+}

@@ -1,0 +1,74 @@
+package lease
+
+import (
+	"slices"
+
+	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/agent/core"
+)
+
+// A host that is cut off from the other hosts is known to them only through the witness, and a shared
+// witness reports nothing but the age of the host's last renewal. If such a host cannot serve, its
+// renewals only keep the others from replacing it. The host is then stranded, and withholds its
+// renewals from the witness, apart from a rare probe. To the voters that is the same as lost
+// datagrams, so it has no effect on safety.
+
+// strandedProbeLeases is the interval between the probes of a stranded host, in lease durations. The
+// host looks alive for one lease after each probe, and the rest is enough to replace it. Recovery
+// does not wait for a probe, because the witness also sends renewals unasked.
+const strandedProbeLeases = 8
+
+// withholdsFromWitness reports whether the renewal with the given groups must not be sent to a witness.
+func (m *Manager) withholdsFromWitness(groups []election.GroupState) bool {
+	w := &m.witness
+	if !m.isStranded(groups) {
+		w.strandedSince = 0
+		return false
+	}
+	if w.strandedSince == 0 {
+		w.strandedSince = m.shared.Now
+	}
+	return m.hasBeenStranded() && m.shared.Since(w.lastSent) < strandedProbeLeases*m.shared.Lease
+}
+
+// hasBeenStranded reports whether this host has been stranded for a whole lease.
+func (m *Manager) hasBeenStranded() bool {
+	return m.witness.strandedSince != 0 && m.shared.Since(m.witness.strandedSince) >= m.shared.Lease
+}
+
+// isStranded reports whether this host has no mutual contact with another host, and cannot serve:
+// either it receives nothing from the witness, or it is ineligible for the groups that it owns while
+// the witness reaches another host.
+func (m *Manager) isStranded(groups []election.GroupState) bool {
+	s := m.shared
+	isWitness := func(n fsm.Node) bool { return n.Role == fsm.Witness }
+	isHostInContact := func(n fsm.Node) bool { return !isWitness(n) && s.HasMutualContact(n.ID) }
+	if isWitness(s.Self) || !s.AnyOtherNode(isWitness) || s.AnyOtherNode(isHostInContact) {
+		return false
+	}
+	if !s.AnyOtherNode(func(n fsm.Node) bool { return isWitness(n) && s.Detector.IsResponsive(s.Now, n.ID) }) {
+		return true
+	}
+	return m.ownsOnlyUnservableGroups(groups) && m.sharedWitnessReachesAnotherHost()
+}
+
+// ownsOnlyUnservableGroups reports whether this host is ineligible for a group that it owns, and
+// requests no lease for any other.
+func (m *Manager) ownsOnlyUnservableGroups(groups []election.GroupState) bool {
+	isUnservable := func(g election.GroupState) bool {
+		return g.Phase == election.PhaseIdle && g.Unfit != 0 && m.shared.GroupOwner(g.Group) == m.shared.Self.ID
+	}
+	return slices.ContainsFunc(groups, isUnservable) && !slices.ContainsFunc(groups, election.GroupState.RequestsLease)
+}
+
+// sharedWitnessReachesAnotherHost reports whether a shared witness receives from another host. A
+// dedicated witness needs no such help, because it can lead and read this host's reports itself.
+func (m *Manager) sharedWitnessReachesAnotherHost() bool {
+	s := m.shared
+	return s.AnyOtherNode(func(witness fsm.Node) bool {
+		return s.Peer(witness.ID).NeverLeads && s.AnyOtherNode(func(host fsm.Node) bool {
+			return host.Role == fsm.Member && s.Contact(witness.ID, host.ID) != core.NoContact
+		})
+	})
+}
