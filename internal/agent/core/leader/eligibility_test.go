@@ -18,6 +18,7 @@ func TestEligibleDuration(t *testing.T) {
 	doc.Groups[0].Preempt = fsm.Preempt{Yes: true, Delay: time.Minute}
 	s.Form(doc)
 	renewFor := func(d time.Duration, r election.Renewal) {
+		r.Health.VoterReady = true
 		for end := s.Now.Add(d); s.Now.Before(end); {
 			s.ReceiveRenewal(r)
 			s.Advance(20 * time.Millisecond)

@@ -9,20 +9,19 @@ import (
 )
 
 // Some faults follow the VIP: a traffic flood overloads whichever host holds it. Replacing the
-// owner then does not help, and each failover breaks all connections. The leader detects this in
-// two ways, and then gives the owner time to regain its lease:
+// owner then does not help, and each failover breaks all connections. The leader gives an owner time
+// to regain its lease only if earlier owners had the same trouble:
 //
-//   - The owner has had heavy packet loss since shortly after it replaced a lost owner.
+//   - A recent owner was lost with heavy packet loss, and this one has had heavy loss since soon
+//     afterwards. Each node reports its loss to the best majority, so one bad link does not count.
 //   - Several owners in a row, and now this one, were lost right after they took over.
 //
-// An owner that fails on a healthy network matches neither, and is replaced without delay.
+// Any other owner is replaced without delay.
 
 const (
-	// heavyLoss is the packet loss that makes an owner's link suspect. An owner keeps its lease at
-	// much higher loss, but the estimate needs some seconds to rise.
-	heavyLoss = 0.4
-	// lossOnsetWindow is how soon after a takeover the loss must begin to be blamed on the VIP.
-	lossOnsetWindow = time.Minute
+	// lossFollowWindow is how soon after a takeover the loss must have left the earlier owner and
+	// reached the new one to be blamed on the VIP.
+	lossFollowWindow = time.Minute
 	// An owner that never served for briefTenure without interruption has served only briefly.
 	briefTenure = time.Second
 	// maxBriefTenures is the number of consecutive brief tenures after which failovers are delayed.
@@ -38,9 +37,8 @@ const (
 
 // A flapState tracks the recent failovers of one group.
 type flapState struct {
+	owner        fsm.InstanceID
 	assignedAt   election.Instant // when the current owner was assigned
-	replacedLost bool             // the current owner replaced one that was lost or could not serve
-	lossFollowed bool             // heavy loss began soon after that replacement
 	servingSince election.Instant // the start of the current owner's latest uninterrupted service
 	steady       bool             // the current owner has served for longer than briefTenure
 	briefTenures int              // number of consecutive earlier owners that served only briefly
@@ -50,24 +48,23 @@ type flapState struct {
 
 func isFailover(r fsm.Reason) bool { return r == fsm.ReasonLost || r == fsm.ReasonTakeoverTimeout }
 
-// recordOwnerChange updates a group's flapState for a new assignment. It must run before o is
-// reset.
-func (c *Controller) recordOwnerChange(o *openProgress, reason fsm.Reason) {
+// recordOwnerChange updates a group's flapState for the new assignment a.
+func (c *Controller) recordOwnerChange(o *openProgress, a fsm.Assignment) {
 	prev := o.flaps
-	o.flaps = flapState{assignedAt: c.shared.Now, replacedLost: o.epoch != 0 && isFailover(reason)}
-	if !o.flaps.replacedLost {
-		return
-	}
-	if !prev.steady {
-		o.flaps.briefTenures = prev.briefTenures
-		if reason == fsm.ReasonLost { // isOverdue has its own backoff for owners that cannot serve
-			o.flaps.briefTenures++
+	next := flapState{owner: a.Owner, assignedAt: c.shared.Now}
+	if !prev.owner.IsZero() && isFailover(a.Reason) {
+		if !prev.steady {
+			next.briefTenures = prev.briefTenures
+			if a.Reason == fsm.ReasonLost { // isOverdue has its own backoff for owners that cannot serve
+				next.briefTenures++
+			}
+		}
+		// Every node derives the count from the evidence, so that a new leader continues with it.
+		if prev.isCircling() || c.lossHasFollowed(o) {
+			next.delays = prev.delays + 1
 		}
 	}
-	// Every node derives the count from elapsed time, because only the leader knows of the delay.
-	if c.shared.Since(o.since) >= deadAfter {
-		o.flaps.delays = prev.delays + 1
-	}
+	o.flaps = next
 }
 
 // recordServing records a report that the owner is serving the group. It must run before o.since is
@@ -80,44 +77,48 @@ func (c *Controller) recordServing(o *openProgress) {
 	f.steady = f.steady || c.shared.Since(f.servingSince) >= briefTenure
 }
 
-// observeOwnerLoss records whether heavy packet loss has followed a group to its owner.
-func (c *Controller) observeOwnerLoss(f *flapState, owner fsm.InstanceID) {
-	if f.replacedLost && !f.lossFollowed && c.shared.Since(f.assignedAt) < lossOnsetWindow {
-		f.lossFollowed = c.hasHeavyLoss(owner)
-	}
-}
+func (f *flapState) isCircling() bool { return f.briefTenures >= maxBriefTenures && !f.steady }
 
-func (c *Controller) hasHeavyLoss(id fsm.InstanceID) bool {
-	p := c.shared.Peers[id]
-	return p != nil && p.Link.Loss() >= heavyLoss
+// lossHasFollowed reports whether heavy packet loss has moved with a group from a recent owner to the
+// current one.
+func (c *Controller) lossHasFollowed(o *openProgress) bool {
+	f := &o.flaps
+	windowEnd := f.assignedAt.Add(lossFollowWindow)
+	if !c.hasHeavyLoss(f.owner) || c.troubles[f.owner].lossSince >= windowEnd {
+		return false
+	}
+	for id, failure := range o.failed {
+		isRecent := id != f.owner && f.assignedAt.Sub(failure.last) < lossFollowWindow
+		if until := c.troubles[id].lossUntil; isRecent && until >= failure.last && until < windowEnd {
+			return true
+		}
+	}
+	return false
 }
 
 // delaysFailover reports whether the leader should not propose a yet, because the fault appears to
 // follow the group from one owner to the next.
 func (c *Controller) delaysFailover(a fsm.Assign) bool {
 	o := c.openings[a.Group]
-	owner := c.shared.GroupOwner(a.Group)
 	if o == nil || !isFailover(a.Reason) {
 		return false
 	}
 	f := &o.flaps
+	alive := c.shared.Detector.ReceivedWithin(c.shared.Now, f.owner, deadAfter)
+	if !f.isCircling() && !(alive && c.lossHasFollowed(o)) {
+		return false
+	}
 	delay := flapDelay
-	alive := c.shared.Detector.ReceivedWithin(c.shared.Now, owner, deadAfter)
 	if alive {
 		delay <<= min(f.delays, maxFlapDoublings)
 	}
 	if c.shared.Since(o.since) >= delay {
 		return false
 	}
-	lossy := f.lossFollowed && c.hasHeavyLoss(owner) && alive
-	circling := f.briefTenures >= maxBriefTenures && !f.steady
-	if !lossy && !circling {
-		return false
-	}
 	if !f.delaying {
 		f.delaying = true
 		c.shared.Log(core.Warn, "delaying failover: the fault moves with the VIP, as a traffic flood does",
-			"group", a.Group, "owner", c.shared.NodeName(owner), "for", delay)
+			"group", a.Group, "owner", c.shared.NodeName(f.owner), "for", delay)
 	}
 	return true
 }

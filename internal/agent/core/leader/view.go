@@ -10,9 +10,9 @@ import (
 func (c *Controller) View() fsm.PlacementView {
 	v := c.reportedView()
 	for id, n := range v.Nodes {
-		if id != c.shared.Self.ID && n.Alive && c.shared.Peer(id).Applied < c.documentIndex {
-			// The peer has not applied the current configuration, so its eligibility is unknown. It
-			// keeps its groups and gets no others.
+		if id != c.shared.Self.ID && n.Alive && (c.shared.Peer(id).Applied < c.documentIndex || c.whyUnassignable(id) != "") {
+			// The peer has not applied the current configuration, so its eligibility is unknown, or it
+			// would not learn of an assignment. It keeps its groups and gets no others.
 			for _, g := range c.shared.State.Document.Groups {
 				if c.shared.GroupOwner(g.Name) != id {
 					setLazy(&n.Unfit, g.Name, true)
@@ -23,6 +23,18 @@ func (c *Controller) View() fsm.PlacementView {
 	}
 	c.addOpeningStatus(v)
 	return v
+}
+
+// whyUnassignable returns why a node could not receive and apply an assignment, or "" if it could.
+// Giving such a node a group would only cause an outage.
+func (c *Controller) whyUnassignable(id fsm.InstanceID) string {
+	if reason := c.shared.UnableReason(c.shared.Now, id); reason != "" {
+		return reason
+	}
+	if c.shared.Leader.Self && !c.shared.HasMutualContact(id) {
+		return "it cannot exchange UDP datagrams with the leader, " + c.shared.Self.Name + "; check the network between them"
+	}
+	return ""
 }
 
 // reportedView returns the state of each node as that node reports it, based on the configuration
@@ -42,8 +54,8 @@ func (c *Controller) addOpeningStatus(v fsm.PlacementView) {
 	extra := &openAllowance{controller: c}
 	for name, o := range c.openings {
 		for id, f := range o.failed {
-			if n, known := v.Nodes[id]; known && f.isBackingOff(c.shared.Now) {
-				setLazy(&n.Failed, name, f.count)
+			if n, known := v.Nodes[id]; known && c.isBackingOff(id, f) {
+				setLazy(&n.Failed, name, max(f.count, 1))
 				v.Nodes[id] = n
 			}
 		}

@@ -1,0 +1,56 @@
+package leader
+
+import (
+	"time"
+
+	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/fsm"
+)
+
+// This file keeps a group away from a node that failed with it, for as long as the cause may persist.
+// Placement gives such a node the group only if no other node can serve it (fsm.NodeView.Failed).
+
+// An ownerFailure records that a node lost a group, or never brought it up.
+type ownerFailure struct {
+	// count is the number of times that the node did not keep the group for failureResetLeases. It is
+	// zero for a node that had served for longer when it was lost.
+	count int
+	last  election.Instant
+	epoch uint64 // the assignment under which the node last failed
+}
+
+// failureResetLeases is how long, in lease durations, a node must hold a group before its earlier
+// failures are forgotten. Otherwise a node that holds the group briefly and then fails would get it
+// back repeatedly.
+const failureResetLeases = 10
+
+// recordFailure records a failure of the group's previous owner, if that is the reason for the new
+// assignment a. It must run before o is reset.
+func (c *Controller) recordFailure(o *openProgress, group string, a fsm.Assignment) {
+	neverOpened := o.openedAt == 0
+	if o.epoch == 0 || !isFailover(a.Reason) && !(a.Reason == fsm.ReasonUnfit && neverOpened) {
+		return
+	}
+	e, known := c.shared.State.OwnerChange(group, a.Epoch)
+	if !known {
+		return
+	}
+	f := ownerFailure{count: o.failed[e.From].count, last: c.shared.Now, epoch: o.epoch}
+	if a.Reason != fsm.ReasonLost || neverOpened || o.since.Sub(o.openedAt) < failureResetLeases*c.shared.Lease {
+		f.count++
+	}
+	setLazy(&o.failed, e.From, f)
+}
+
+// isBackingOff reports whether placement still avoids a node because of its failure f. It does so
+// while the node has heavy packet loss, or lacks the assignment under which it failed. After a counted
+// failure the node must also have been reachable for two seconds, a time that doubles with each
+// further one, so that a repaired node eventually gets its group back.
+func (c *Controller) isBackingOff(id fsm.InstanceID, f ownerFailure) bool {
+	lacksAssignment := id != c.shared.Self.ID && c.shared.Peer(id).Applied < f.epoch
+	if lacksAssignment || c.hasHeavyLoss(id) {
+		return true
+	}
+	troubledUntil := max(f.last, c.troubles[id].lostUntil)
+	return f.count > 0 && c.shared.Since(troubledUntil) < time.Second<<min(f.count, 9)
+}
