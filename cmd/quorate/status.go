@@ -45,7 +45,7 @@ func newStatusCommand() *cobra.Command {
 nodes and any further findings. The first word is one of:
 
   OK       all VIPs are up
-  WARNING  all VIPs are up, but something needs attention
+  WARNING  something needs attention; all VIPs are up, unless a finding says that the node cannot tell
   OUTAGE   a VIP is down
   UNSAFE   two hosts may hold the same VIP
 
