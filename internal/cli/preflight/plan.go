@@ -6,6 +6,7 @@ import (
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/cli/timing"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/slicesx"
@@ -43,6 +44,8 @@ type clusterPlan struct {
 	RenewMS       float64 `json:"renew_ms"` // the time between lease renewals
 	// The maximum time to replace a lost owner.
 	WorstFailoverMS float64 `json:"worst_failover_ms"`
+	// The maximum time to replace a lost owner if several faults coincide.
+	CompoundFailoverMS float64 `json:"compound_failover_ms"`
 	// The shared witness; absent if none is configured.
 	Witness *witnessPlan `json:"witness,omitempty"`
 }
@@ -155,15 +158,16 @@ func newPlan(cfg *config.Config, links []config.Link) *Plan {
 	if cfg.Election == config.ElectRaft {
 		p.SingleOwner = true
 		p.clusterPlan = &clusterPlan{
-			Role:            cfg.Role.String(),
-			Address:         cfg.Address,
-			Peers:           humanize.Strings(cfg.Peers),
-			DataDir:         cfg.DataDir,
-			Fence:           cfg.Fence.String(),
-			LeaseMS:         election.Millis(cfg.Lease),
-			RenewMS:         election.Millis(cfg.Renew),
-			WorstFailoverMS: election.Millis(config.WorstFailover(cfg.Lease, cfg.Grace())),
-			Witness:         newWitnessPlan(cfg),
+			Role:               cfg.Role.String(),
+			Address:            cfg.Address,
+			Peers:              humanize.Strings(cfg.Peers),
+			DataDir:            cfg.DataDir,
+			Fence:              cfg.Fence.String(),
+			LeaseMS:            election.Millis(cfg.Lease),
+			RenewMS:            election.Millis(cfg.Renew),
+			WorstFailoverMS:    election.Millis(config.WorstFailover(cfg.Lease, cfg.Grace())),
+			CompoundFailoverMS: election.Millis(timing.CompoundFailover(cfg.Lease, cfg.Grace())),
+			Witness:            newWitnessPlan(cfg),
 		}
 	}
 	roots := cfg.Document.AffinityRoots()

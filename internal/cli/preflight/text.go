@@ -24,6 +24,8 @@ func (p *Plan) Text() string {
 			humanize.PreciseDuration(m.LeaseMS), humanize.PreciseDuration(m.RenewMS),
 			diagnose.DescribeFence(m.Fence, m.FenceAttached),
 			humanize.PreciseDuration(math.Ceil(m.WorstFailoverMS*10)/10))
+		fmt.Fprintf(b, "if several faults coincide, a failover can take %s; `quorate explain timing` shows why\n",
+			humanize.PreciseDuration(m.CompoundFailoverMS))
 		if m.Witness != nil {
 			b.WriteString(m.Witness.text() + "\n")
 		}

@@ -27,8 +27,10 @@ type Report struct {
 	Fence  string `json:"fence"`
 	Voters int    `json:"voters"` // the number of voters
 	// the maximum time from the loss of an owner to the next owner's first advertisement
-	WorstFailoverMS float64   `json:"worst_failover_ms"`
-	Timeouts        []Timeout `json:"timeouts"` // every timeout of the node
+	WorstFailoverMS float64 `json:"worst_failover_ms"`
+	// the same maximum if several faults coincide
+	CompoundFailoverMS float64   `json:"compound_failover_ms"`
+	Timeouts           []Timeout `json:"timeouts"` // every timeout of the node
 	// The groups with a before_active hook. The worst case excludes the time that their hooks take.
 	BeforeActive []string `json:"before_active,omitempty"`
 	// The argument for why two nodes cannot serve a VIP at the same time, one step per sentence.
@@ -97,6 +99,7 @@ func NewReport(st nodestatus.Status, doc fsm.Document) *Report {
 	}
 	worst := config.WorstFailover(lease, grace)
 	r := &Report{Node: st.Node, Fence: st.Fence, WorstFailoverMS: election.Millis(worst)}
+	r.CompoundFailoverMS = election.Millis(CompoundFailover(lease, grace))
 	r.Voters, _ = st.VoterCounts()
 	recordLifetime := election.AddDriftMargin(lease + grace)
 	restartWait := election.WaitAfterRestart(lease + grace)

@@ -23,4 +23,8 @@ const (
 	// leader as connected. It is the longest pause between heartbeats in any quorate release, plus
 	// 50% for delays.
 	LeaderContactWindow = max(MaxHeartbeatInterval, LegacyHeartbeatInterval) * 3 / 2
+
+	// DiskStall is how long a write may take before the disk counts as stalled. A leader then hands
+	// over the leadership.
+	DiskStall = time.Second
 )
