@@ -89,19 +89,8 @@ func checkedEnv(hosts int) Env {
 func runChecked(t *testing.T, env Env, seed uint64, test func(*checkedCluster), witnesses ...int) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		c := &checkedCluster{
-			cluster:  newCluster(t, env, seed),
-			schedule: rand.New(rand.NewPCG(seed, 7)),
-			checkers: map[*host]*health.Checker{},
-			behavior: map[probeKey]probeBehavior{},
-			runs:     map[probeKey]int{},
-			results:  map[*host][]core.CheckResult{},
-		}
+		c := newCheckedCluster(t, env, seed, witnesses...)
 		defer c.Close()
-		for _, i := range witnesses {
-			c.hosts[i].node.Role = fsm.Witness
-		}
-		c.onRunCheck = func(h *host, r core.RunCheck) { c.checkers[h].RunNow(r) }
 		c.startCheckers()
 		c.run(2 * time.Second)
 		for _, g := range env.Document.Groups {
@@ -112,6 +101,23 @@ func runChecked(t *testing.T, env Env, seed uint64, test func(*checkedCluster), 
 		test(c)
 		c.finish()
 	})
+}
+
+// newCheckedCluster returns a cluster that has not run yet. It must be called in a synctest bubble.
+func newCheckedCluster(t *testing.T, env Env, seed uint64, witnesses ...int) *checkedCluster {
+	c := &checkedCluster{
+		cluster:  newCluster(t, env, seed),
+		schedule: rand.New(rand.NewPCG(seed, 7)),
+		checkers: map[*host]*health.Checker{},
+		behavior: map[probeKey]probeBehavior{},
+		runs:     map[probeKey]int{},
+		results:  map[*host][]core.CheckResult{},
+	}
+	for _, i := range witnesses {
+		c.hosts[i].node.Role = fsm.Witness
+	}
+	c.onRunCheck = func(h *host, r core.RunCheck) { c.checkers[h].RunNow(r) }
+	return c
 }
 
 // startCheckers starts the health checks at random offsets or, for every fourth seed, at the same

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/election/raftnode"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/tests/sim/raftmodel"
@@ -13,9 +14,17 @@ import (
 
 // Raft timing, matching election/raftnode.
 const (
-	raftHeartbeat = 100 * time.Millisecond
-	raftTimeout   = 500 * time.Millisecond // randomized up to twice this value
+	raftHeartbeat  = 100 * time.Millisecond
+	minRaftTimeout = 500 * time.Millisecond
 )
+
+// raftTimeout returns the election timeout of Raft, which each host randomizes up to twice its value.
+func (w *World) raftTimeout() time.Duration {
+	if w.env.ExactElections {
+		return raftnode.TimeoutForLease(w.env.Leases[0])
+	}
+	return minRaftTimeout
+}
 
 var (
 	errNoLeader       = errors.New("no leader is known")
@@ -79,10 +88,11 @@ func (p *process) startRaft(left []core.InheritedAddr) raftmodel.Started {
 
 // randomElectionTimeout returns how long the host waits for a leader before its next campaign.
 func (h *host) randomElectionTimeout() time.Duration {
+	timeout := h.w.raftTimeout()
 	if h.w.env.NoJitter { // stagger the hosts even without jitter
-		return raftTimeout + raftTimeout*time.Duration(h.i)/6
+		return timeout + timeout*time.Duration(h.i)/6
 	}
-	return h.w.jitter(raftTimeout, 2*raftTimeout)
+	return h.w.jitter(timeout, 2*timeout)
 }
 
 // stopRaft stops h's Raft server when its process exits, and fails its pending proposals.
@@ -121,7 +131,7 @@ func (h *host) runRaftTick() {
 	w := h.w
 	switch {
 	case w.raft.IsLeader(h.i):
-		if !h.hasQuorumContact() {
+		if !h.hasQuorumContact() && !h.isRaftBlocked() {
 			w.raft.ExpireTimeout(h.i)
 			h.raftState.lastLeaderContact = w.now
 			h.resolveProposals()
@@ -134,6 +144,7 @@ func (h *host) runRaftTick() {
 			}
 		}
 		w.maybeCompact(h)
+	case h.isRaftBlocked():
 	case w.now-h.raftState.lastLeaderContact > h.raftState.electionTimeout:
 		w.raft.ExpireTimeout(h.i)
 		h.notifyLeader()
@@ -149,7 +160,7 @@ func (h *host) hasQuorumContact() bool {
 	n := 0
 	voters := h.w.raft.Configuration(h.i).Voters
 	for i := range h.w.hosts {
-		if voters.Has(i) && (i == h.i || h.w.now-h.raftState.acked[i] < raftTimeout) {
+		if voters.Has(i) && (i == h.i || h.w.now-h.raftState.acked[i] < h.w.raftTimeout()) {
 			n++
 		}
 	}
@@ -178,11 +189,19 @@ func (w *World) campaign(i int, mode raftmodel.Campaign) bool {
 	if !h.isRunning() || w.raft.IsLeader(i) {
 		return false
 	}
-	won := w.raft.Elect(i, mode, w.raftReachable)
+	if w.env.ExactElections && h.isSharedWitness() || !h.tryRaftWrite() {
+		return false
+	}
+	won := w.raft.Elect(i, mode, func(from, to int) bool {
+		return w.raftReachable(from, to) && w.hosts[to].tryRaftWrite()
+	})
 	for _, o := range w.hosts { // voters may have moved to a new term
 		if o.agent != nil {
 			o.resolveProposals()
 			o.notifyLeader()
+		}
+		if won && w.env.ExactElections && w.raft.Term(o.i) == w.raft.Term(i) { // a vote restarts the timer
+			o.raftState.lastLeaderContact = w.now
 		}
 	}
 	if !won {
@@ -204,7 +223,7 @@ func (h *host) notifyLeader() {
 	if h.agent == nil {
 		return
 	}
-	l := h.w.raft.Leader(h.i)
+	l := h.knownLeader()
 	if h.raftState.leaderNotified && l == h.raftState.notifiedLeader {
 		return
 	}
@@ -219,6 +238,9 @@ func (h *host) notifyLeader() {
 
 // appendCommand appends cmd to the log of the leader l and starts replicating it.
 func (w *World) appendCommand(l int, cmd fsm.Command) (raftmodel.Position, error) {
+	if w.raft.IsLeader(l) && !w.hosts[l].tryRaftWrite() {
+		return raftmodel.Position{}, errTimeout
+	}
 	pos, err := w.raft.Append(l, cmd)
 	if err == nil {
 		w.replicateAll(w.hosts[l])
@@ -254,6 +276,10 @@ func (w *World) replicateSoon(l, f *host, entries bool) {
 // replicate performs one AppendEntries exchange between the leader l and the follower f.
 func (w *World) replicate(l, f *host) {
 	if !w.raftReachable(l.i, f.i) || !w.raft.IsLeader(l.i) {
+		return
+	}
+	if w.isReplicationBlocked(l, f) {
+		w.sendBareHeartbeat(l, f)
 		return
 	}
 	upTo := uint64(0)

@@ -1,0 +1,274 @@
+package sim
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/cli/timing"
+	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/protocol/rafttiming"
+)
+
+// An availabilityOracle judges a cluster by the real state of the world, while the faults continue.
+// It never reads what a node believes, except to check the node's verdict. The properties and their
+// terms are defined in docs/maintainers/availability.md.
+type availabilityOracle struct {
+	*checkedCluster
+	faults faultSet
+	// began is when the current state began.
+	began time.Duration
+	// healthy means that the last state has settled, and has no faults but packet loss that leaves
+	// every host a loss-free majority.
+	healthy bool
+	// ordinary means that the current state added a single fault to a healthy one.
+	ordinary bool
+	// mayLookLikeFlood means that packet loss has hit one owner after another, or left no host that
+	// could keep the group. The leader may then delay failovers by design.
+	mayLookLikeFlood bool
+	// lossyOwner is the last host that held the VIP under packet loss without a loss-free majority.
+	lossyOwner *host
+	// detectionTime is how long the nodes may need to notice the changes since the last settled state.
+	detectionTime time.Duration
+	downFor       time.Duration // the length of the current outage
+	avoidableFor  time.Duration // how long a host could have served during that outage
+}
+
+const (
+	// checkDetectionTime is enough for a health check of these runs to fail or recover, and for the
+	// standbys to verify that.
+	checkDetectionTime = 4 * time.Second
+	// watchTime is how long a state is judged after it has settled.
+	watchTime = 8 * time.Second
+	// maxFailoverDelay is the longest delay of a failover for a group that circles.
+	maxFailoverDelay = 32 * time.Second
+	// verdictInterval is how often the nodes are asked for their verdict while the VIP is down.
+	verdictInterval = 330 * time.Millisecond
+)
+
+// outageLimit returns the longest that the VIP may be down while a host could serve it.
+func (o *availabilityOracle) outageLimit() time.Duration {
+	lease := o.env.Leases[0]
+	if o.ordinary {
+		return config.WorstFailover(lease, election.GraceWithBPFFence)
+	}
+	limit := timing.CompoundFailover(lease, election.GraceWithBPFFence)
+	if o.mayLookLikeFlood {
+		limit += maxFailoverDelay
+	}
+	return limit
+}
+
+// pass injects f, and lets the next state follow after d, before the cluster has settled.
+func (o *availabilityOracle) pass(f faultSet, d time.Duration) {
+	o.begin(f)
+	for end := o.now + d; o.now < end && !o.hasFailed(); {
+		o.step()
+	}
+}
+
+// judge injects f, and checks all properties while f lasts.
+func (o *availabilityOracle) judge(f faultSet) {
+	o.begin(f)
+	for settled := o.now + o.detectionTime + o.outageLimit(); o.now < settled && !o.hasFailed(); {
+		o.step()
+	}
+	o.detectionTime = 0
+	o.watch()
+	o.healthy = f == faultSet{loss: f.loss} && len(o.servers()) == len(o.members())
+	o.mayLookLikeFlood = o.mayLookLikeFlood && !o.hasMajority(o.Holder(0))
+}
+
+// repair ends all faults, and checks that the VIP is up in time.
+func (o *availabilityOracle) repair() {
+	o.begin(faultSet{})
+	for o.step(); o.downFor > 0 && !o.hasFailed(); {
+		o.step()
+	}
+}
+
+func (o *availabilityOracle) begin(f faultSet) {
+	for i, h := range f.hosts {
+		if h.failingCheck != o.faults.hosts[i].failingCheck {
+			o.detectionTime = max(o.detectionTime, checkDetectionTime)
+		}
+		if h.hungDisk && h != o.faults.hosts[i] {
+			o.detectionTime = max(o.detectionTime, diskProbeInterval+rafttiming.DiskStall)
+		}
+	}
+	o.ordinary = o.healthy && f.loss == o.faults.loss && f.isSingleFault()
+	o.healthy = false
+	o.began = o.now
+	o.faults = f
+	o.avoidableFor = 0
+	o.inject(&f)
+}
+
+func (o *availabilityOracle) hasFailed() bool { return len(o.monitor.violations) > 0 }
+
+func (o *availabilityOracle) reportf(format string, args ...any) {
+	o.violatef(format+"; lease %v; faults: %v", append(args, o.env.Leases[0], &o.faults)...)
+}
+
+// step advances the world, and checks property 1: the VIP is up whenever a host could serve it.
+func (o *availabilityOracle) step() {
+	o.run(lockstep)
+	servers := o.servers()
+	o.trackFlood(servers)
+	o.downFor += lockstep
+	o.avoidableFor += lockstep
+	if o.Holder(0) != nil {
+		o.downFor = 0
+	}
+	if o.downFor == 0 || len(servers) == 0 {
+		o.avoidableFor = 0
+		return
+	}
+	if sinceFault := o.now - o.began; o.downFor == lockstep && sinceFault <= o.env.Leases[0] {
+		o.avoidableFor = sinceFault // the failover time includes the rest of the old owner's lease
+	}
+	if limit := o.outageLimit(); o.avoidableFor > limit {
+		o.reportf("the VIP is down for more than %v, want n%d to serve it", limit, servers[0].i+1)
+	}
+}
+
+// trackFlood updates mayLookLikeFlood.
+func (o *availabilityOracle) trackFlood(servers []*host) {
+	if !o.faults.hasLoss() {
+		return
+	}
+	if holder := o.Holder(0); holder != nil && !o.faults.hasLossFreePath(holder.i) {
+		o.mayLookLikeFlood = o.mayLookLikeFlood || o.lossyOwner != nil && o.lossyOwner != holder
+		o.lossyOwner = holder
+	}
+	o.mayLookLikeFlood = o.mayLookLikeFlood || len(servers) == 0
+}
+
+// watch checks a settled state for watchTime.
+func (o *availabilityOracle) watch() {
+	assignment := o.newestState().Assignments["web"]
+	lossyTurns := 0
+	for start := o.now; o.now-start < watchTime && !o.hasFailed(); {
+		holder := o.Holder(0)
+		o.step()
+		if next := o.newestState().Assignments["web"]; next.Epoch != assignment.Epoch {
+			o.checkMove(assignment, next, &lossyTurns)
+			assignment = next
+		}
+		if o.Holder(0) == nil && o.hasMajority(holder) && lossyTurns == 0 {
+			o.reportf("the VIP went down on n%d after the cluster had settled, want it to stay up", holder.i+1)
+		}
+		if o.downFor > 0 && o.downFor%verdictInterval == 0 {
+			o.checkVerdicts()
+		}
+	}
+	o.checkOwner()
+}
+
+// checkMove checks half of property 2: a settled group stops moving. Packet loss can cost an owner its
+// lease at any time, and nobody can know that beforehand, so a host with loss may have one turn.
+func (o *availabilityOracle) checkMove(from, to fsm.Assignment, lossyTurns *int) {
+	if o.faults.hasLoss() {
+		if len(o.servers()) == 0 {
+			return
+		}
+		if !o.hasMajority(o.hostByID(to.Owner)) {
+			*lossyTurns++
+			if *lossyTurns == 1 {
+				return
+			}
+		} else if !o.hasMajority(o.hostByID(from.Owner)) {
+			return
+		}
+	}
+	st := o.newestState()
+	o.reportf("the group moved from %s to %s (%v) after the cluster had settled, want it to stay",
+		st.NameOf(from.Owner), st.NameOf(to.Owner), to.Reason)
+}
+
+// checkOwner checks the other half of property 2: no host that could serve is better than the owner.
+func (o *availabilityOracle) checkOwner() {
+	owner := o.Holder(0)
+	if owner == nil || o.isHealthy(owner) {
+		return
+	}
+	// A shared witness relays nothing, so hosts that are cut from each other cannot compare their health.
+	if o.env.SharedWitness && !o.faults.isLossFree(0, 1) {
+		return
+	}
+	if i := slices.IndexFunc(o.servers(), o.isHealthy); i >= 0 {
+		o.reportf("n%d holds the VIP although it is drained or fails its check, want n%d", owner.i+1, o.servers()[i].i+1)
+	}
+}
+
+// checkVerdicts checks property 3: no node claims that a VIP is up while it is down. A node learns of
+// an outage within two leases.
+func (o *availabilityOracle) checkVerdicts() {
+	if o.downFor <= 2*o.env.Leases[0] {
+		return
+	}
+	for _, h := range o.hosts {
+		if !h.isRunning() || h.isSharedWitness() {
+			continue
+		}
+		found := diagnose.Findings(h.agent.Core().Status(h.clock()))
+		admitsDoubt := slices.ContainsFunc(found, func(f diagnose.Finding) bool {
+			return strings.Contains(f.Message, "cannot tell whether")
+		})
+		if verdict := diagnose.WorstGrade(found); verdict < diagnose.Outage && !admitsDoubt {
+			o.reportf("n%d's verdict is %v while the VIP is down, want an outage or a finding that it cannot tell: %+v",
+				h.i+1, verdict, found)
+		}
+	}
+}
+
+// isHealthy reports whether placement has no penalty for the host.
+func (o *availabilityOracle) isHealthy(h *host) bool {
+	return !o.faults.hosts[h.i].failingCheck && !o.newestState().Drained[h.node.ID]
+}
+
+// servers returns the hosts that could serve the VIP: eligible members that have a loss-free majority,
+// and can win an election or receive the log from a voter that can. A failing health check only makes
+// a host the last resort.
+func (o *availabilityOracle) servers() (servers []*host) {
+	for _, h := range o.members() {
+		eligible := !h.noCarrier && !o.newestState().Drained[h.node.ID]
+		hasLeader := slices.ContainsFunc(o.hosts, func(l *host) bool {
+			return o.isWorkingPair(h, l) && (o.canWinVote(h, l) || o.canWinVote(l, h))
+		})
+		if eligible && hasLeader {
+			servers = append(servers, h)
+		}
+	}
+	return servers
+}
+
+// members returns the hosts that are not witnesses.
+func (o *availabilityOracle) members() []*host {
+	if o.hosts[numVoters-1].node.Role == fsm.Witness {
+		return o.hosts[:numVoters-1]
+	}
+	return o.hosts
+}
+
+// hasMajority reports whether h, which may be nil, has loss-free two-way paths to a majority with
+// working disks.
+func (o *availabilityOracle) hasMajority(h *host) bool {
+	return h != nil && slices.ContainsFunc(o.hosts, func(v *host) bool { return o.isWorkingPair(h, v) })
+}
+
+// isWorkingPair reports whether two hosts, which are a majority, have working disks and a loss-free
+// two-way path.
+func (o *availabilityOracle) isWorkingPair(a, b *host) bool {
+	return a != b && o.faults.isLossFree(a.i, b.i) && a.hungDisk == nil && b.hungDisk == nil
+}
+
+// canWinVote reports whether the candidate may lead, and its log is as new as the voter's.
+func (o *availabilityOracle) canWinVote(candidate, voter *host) bool {
+	own := o.raft.Last(candidate.i)
+	other := o.raft.Last(voter.i)
+	return !candidate.isSharedWitness() && (own.Term > other.Term || own.Term == other.Term && own.Index >= other.Index)
+}

@@ -1,0 +1,268 @@
+package sim
+
+import (
+	"math/rand/v2"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/tests/sim/raftmodel"
+	"github.com/quorate/quorate/tests/testutil/tier"
+)
+
+// A topology is the kind of the third voter of a cluster.
+type topology uint8
+
+const (
+	threeHosts topology = iota
+	dedicatedWitness
+	sharedWitness
+	numTopologies
+)
+
+func (t topology) String() string {
+	return [...]string{"three hosts", "a dedicated witness", "a shared witness"}[t]
+}
+
+// members returns the number of hosts that can hold a group.
+func (t topology) members() int {
+	if t == threeHosts {
+		return 3
+	}
+	return 2
+}
+
+// An availabilitySetup describes a healthy cluster with the group web.
+type availabilitySetup struct {
+	topology      topology
+	lease         time.Duration
+	leader, owner int
+	// priority, if not nil, selects placement by priority.
+	priority map[string]uint8
+	preempt  bool
+}
+
+func (s availabilitySetup) env() Env {
+	env := FaultFreeEnv(numVoters)
+	env.Level = fsm.Level
+	env.Leases = []time.Duration{s.lease}
+	env.ExactElections = true
+	env.SharedWitness = s.topology == sharedWitness
+	env.Document.Checks = []fsm.Check{
+		{Name: serviceCheck, ICMP: "192.0.2.1", Interval: time.Second, Timeout: 500 * time.Millisecond, Rise: 2, Fall: 3},
+	}
+	g := &env.Document.Groups[0]
+	g.Checks = []string{serviceCheck}
+	g.VRRP = fsm.VRRP{}
+	if s.priority != nil {
+		g.Placement = fsm.PlacementPriority
+		g.Priority = s.priority
+		g.Preempt.Yes = s.preempt
+	}
+	return env
+}
+
+// run forms the cluster, and passes its oracle to scenario.
+func (s availabilitySetup) run(t *testing.T, seed uint64, trace bool, scenario func(*availabilityOracle)) *Chaos {
+	var result *Chaos
+	synctest.Test(t, func(t *testing.T) {
+		var witnesses []int
+		if s.topology != threeHosts {
+			witnesses = []int{numVoters - 1}
+		}
+		c := newCheckedCluster(t, s.env(), seed, witnesses...)
+		defer c.World.Close()
+		result = &Chaos{World: c.World}
+		*c.unchecked = nil // the caller reports the violations, with a command to replay the run
+		c.monitor.tracing = trace
+		c.monitor.brief = true
+		c.tracef("%v; lease %v; priorities %v; preempt %v", s.topology, s.lease, s.priority, s.preempt)
+		c.startCheckers()
+		c.run(time.Second + 3*s.lease)
+		c.campaign(s.leader, raftmodel.Forced)
+		c.run(s.lease)
+		if !s.preempt { // a group that was moved by hand is not preempted
+			c.move("web", c.hosts[s.owner])
+		}
+		c.run(time.Second + 2*s.lease + c.randomDuration(time.Second))
+		if c.Holder(0) == nil || c.leader() != c.hosts[s.leader] {
+			c.violatef("before any fault, the VIP is down or n%d is not the leader", s.leader+1)
+			return
+		}
+		scenario(&availabilityOracle{checkedCluster: c, healthy: true})
+	})
+	return result
+}
+
+// availabilityLeases are the leases of the runs. The last one is longer than a shared witness's.
+var availabilityLeases = []time.Duration{config.DefaultLease, time.Second, 3 * time.Second}
+
+// TestAvailabilityUnderCuts applies the oracle to every pattern of one-way cuts, in every topology,
+// with the owner as the leader and as a follower, and then to the repaired network. The short tier
+// runs a sample, and further seeds repeat all cases with other leases and owners.
+func TestAvailabilityUnderCuts(t *testing.T) {
+	const cases = numCutPatterns * int(numTopologies) * 2
+	manyRuns(t, max(tier.Size(cases/6, cases), *chaosSeeds/4), func(seed uint64, trace bool) *Chaos {
+		// The multiplier is coprime to the number of cases, and spreads a sample over all of them.
+		n := int(seed * 43 % uint64(cases))
+		round := int(seed / uint64(cases))
+		s := availabilitySetup{
+			topology: topology(n / numCutPatterns / 2),
+			lease:    availabilityLeases[round%len(availabilityLeases)],
+			leader:   n / numCutPatterns % 2,
+		}
+		if round/len(availabilityLeases)%2 == 1 { // election slots follow the order of the hosts
+			s.owner = s.topology.members() - 1
+		}
+		return s.run(t, seed, trace, func(o *availabilityOracle) {
+			o.judge(faultSet{cut: cutPattern(n % numCutPatterns)})
+			o.repair()
+		})
+	})
+}
+
+// TestAvailabilityUnderMixedFaults applies the oracle to random sequences of states with cuts, packet
+// loss, hung disks, dead hosts, failing health checks, lost carriers and drains.
+func TestAvailabilityUnderMixedFaults(t *testing.T) {
+	manyRuns(t, (numSeeds()+1)/2, func(seed uint64, trace bool) *Chaos {
+		r := rand.New(rand.NewPCG(seed, 11))
+		s := randomSetup(r)
+		return s.run(t, seed, trace, func(o *availabilityOracle) {
+			var f faultSet
+			for range 2 {
+				if r.IntN(3) == 0 { // the next faults strike while the cluster reacts to this one
+					f.changeRandomly(r, s.topology.members())
+					o.pass(f, time.Duration(r.Int64N(int64(3*s.lease))))
+				}
+				for range 1 + r.IntN(4) {
+					f.changeRandomly(r, s.topology.members())
+				}
+				o.judge(f)
+			}
+		})
+	})
+}
+
+func randomSetup(r *rand.Rand) availabilitySetup {
+	s := availabilitySetup{topology: topology(r.IntN(int(numTopologies))), lease: config.DefaultLease}
+	if r.IntN(2) == 0 {
+		s.lease = availabilityLeases[r.IntN(len(availabilityLeases))]
+	}
+	members := s.topology.members()
+	s.leader = r.IntN(members)
+	s.owner = r.IntN(members)
+	if r.IntN(3) > 0 {
+		s.priority = map[string]uint8{}
+		for i, rank := range r.Perm(members) {
+			s.priority[makeNode(i).Name] = uint8(100 + 50*rank)
+		}
+		s.preempt = r.IntN(2) == 0
+	}
+	return s
+}
+
+// cutPaths returns the given one-way cuts, each as a pair of host indexes.
+func cutPaths(paths ...[2]int) (cut [numVoters][numVoters]bool) {
+	for _, p := range paths {
+		cut[p[0]][p[1]] = true
+	}
+	return cut
+}
+
+// knownOutages are states, and sequences of states, that once kept the VIP down or moving.
+var knownOutages = []struct {
+	name   string
+	setup  availabilitySetup
+	states func() []faultSet
+}{
+	{
+		name:  "deaf owner cut from its peer",
+		setup: availabilitySetup{topology: sharedWitness, leader: 1},
+		states: func() []faultSet {
+			return []faultSet{{cut: cutPaths([2]int{0, 1}, [2]int{1, 0}, [2]int{2, 0})}}
+		},
+	},
+	{
+		name:  "ineligible owner cut from its peer",
+		setup: availabilitySetup{topology: sharedWitness, leader: 1},
+		states: func() []faultSet {
+			cut := cutPaths([2]int{0, 1}, [2]int{1, 0})
+			return []faultSet{{cut: cut}, {cut: cut, hosts: [numVoters]hostFaults{0: {noCarrier: true}}}}
+		},
+	},
+	{
+		name:  "ineligible leader that only sends to its peer",
+		setup: availabilitySetup{topology: sharedWitness},
+		states: func() []faultSet {
+			cut := cutPaths([2]int{1, 0})
+			return []faultSet{{cut: cut}, {cut: cut, hosts: [numVoters]hostFaults{0: {noCarrier: true}}}}
+		},
+	},
+	{
+		name:  "preferred host with a hung disk",
+		setup: availabilitySetup{priority: map[string]uint8{"n1": 150, "n2": 200, "n3": 100}, preempt: true},
+		states: func() []faultSet {
+			failing := faultSet{hosts: [numVoters]hostFaults{1: {failingCheck: true, hungDisk: true}}}
+			recovered := faultSet{hosts: [numVoters]hostFaults{1: {hungDisk: true}}}
+			return []faultSet{{hosts: [numVoters]hostFaults{1: {failingCheck: true}}}, failing, recovered, recovered}
+		},
+	},
+	{
+		name:  "preferred host with heavy loss",
+		setup: availabilitySetup{priority: map[string]uint8{"n1": 150, "n2": 200, "n3": 100}, preempt: true},
+		states: func() []faultSet {
+			var f faultSet
+			f.setLoss(1, 0.85, 0.85)
+			return []faultSet{f, f, f}
+		},
+	},
+	{
+		name:  "second crash after loss on the link to the leader",
+		setup: availabilitySetup{owner: 1, priority: map[string]uint8{"n1": 100, "n2": 200, "n3": 150}},
+		states: func() []faultSet {
+			var lossy faultSet
+			lossy.loss[2][0] = 0.5
+			first := faultSet{loss: lossy.loss, hosts: [numVoters]hostFaults{1: {dead: true}}}
+			second := faultSet{loss: lossy.loss, hosts: [numVoters]hostFaults{2: {dead: true}}}
+			return []faultSet{lossy, first, lossy, second}
+		},
+	},
+	{
+		name:  "failing owner cut from the leader",
+		setup: availabilitySetup{owner: 1},
+		states: func() []faultSet {
+			return []faultSet{{cut: cutPaths([2]int{0, 1}, [2]int{1, 0}), hosts: [numVoters]hostFaults{1: {failingCheck: true}}}}
+		},
+	},
+	{
+		name:  "owner's last report outlives its service",
+		setup: availabilitySetup{topology: dedicatedWitness},
+		states: func() []faultSet {
+			hosts := [numVoters]hostFaults{0: {noCarrier: true}}
+			return []faultSet{
+				{cut: cutPaths([2]int{0, 1}, [2]int{1, 0}, [2]int{1, 2}), hosts: hosts},
+				{cut: cutPaths([2]int{0, 2}, [2]int{1, 0}, [2]int{2, 0}, [2]int{2, 1}), hosts: hosts},
+			}
+		},
+	},
+}
+
+// TestKnownOutages applies the oracle to knownOutages.
+func TestKnownOutages(t *testing.T) {
+	t.Parallel()
+	for _, tt := range knownOutages {
+		t.Run(tt.name, func(t *testing.T) {
+			manyRuns(t, tier.Size(1, 4), func(seed uint64, trace bool) *Chaos {
+				s := tt.setup
+				s.lease = availabilityLeases[seed%2]
+				return s.run(t, seed, trace, func(o *availabilityOracle) {
+					for _, f := range tt.states() {
+						o.judge(f)
+					}
+				})
+			})
+		})
+	}
+}
