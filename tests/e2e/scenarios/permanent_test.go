@@ -1,9 +1,12 @@
 package scenarios
 
 import (
+	"errors"
 	"net"
+	"net/netip"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -14,7 +17,8 @@ import (
 )
 
 // TestHostsPermanentVIP makes the VIPs of an active group permanent, and kills the owner. Its host
-// must not serve them, even to local programs, and its next daemon must remove them.
+// must not serve them, even to local programs or on a new interface, and its next daemon must remove
+// them.
 func TestHostsPermanentVIP(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
@@ -37,6 +41,7 @@ func TestHostsPermanentVIP(t *testing.T) {
 
 	must.Do(t, dead.Process().Kill())
 	waitHealthy(t, c.Without(dead))
+	checkNewInterfaceBlocked(t, dead)
 	time.Sleep(fence.InboundDropPeriod) // the fence now relaxes its block of other VIPs
 	for _, vip := range c.VIPAddrs() {
 		if !hasAddress(t, dead, vip) {
@@ -52,4 +57,27 @@ func TestHostsPermanentVIP(t *testing.T) {
 	waitHealthy(t, c)
 	waitOnlyOwnerHasVIPs(t, c)
 	checkWholeRun(t, c)
+}
+
+// checkNewInterfaceBlocked gives the host of a dead daemon another interface on the LAN, and checks
+// that a local program cannot send from the IPv6 VIP through it.
+func checkNewInterfaceBlocked(t *testing.T, dead *lab.Node) {
+	t.Helper()
+	runIP(t, dead.Host, "link", "add", "late0", "link", "eth0", "up", "type", "macvlan", "mode", "bridge")
+	defer runIP(t, dead.Host, "link", "del", "late0")
+	to := netip.MustParseAddrPort("[2001:db8:1::9]:9")
+	runIP(t, dead.Host, "route", "add", to.Addr().String(), "dev", "late0")
+	from := netip.AddrPortFrom(lab.VIP6.Addr(), 0)
+	err := dead.Host.Do(func() error {
+		conn, err := net.DialUDP("udp", net.UDPAddrFromAddrPort(from), net.UDPAddrFromAddrPort(to))
+		if err != nil {
+			return err
+		}
+		defer conn.Close()
+		_, err = conn.Write([]byte("?"))
+		return err
+	})
+	if !errors.Is(err, syscall.EPERM) {
+		t.Errorf("sending from %s through a new interface returned %v, want EPERM from nftables", from.Addr(), err)
+	}
 }
