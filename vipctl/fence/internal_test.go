@@ -39,8 +39,8 @@ func TestMonitorTracksInternalLinks(t *testing.T) {
 	})
 }
 
-// TestProxyForContainer checks that a host answers for a VIP on behalf of its owner when a container
-// asks, directly or through a bridge, as soon as proxy_arp is set.
+// TestProxyForContainer checks that a host answers for a VIP on behalf of its owner when a
+// container asks, directly or through a bridge, as soon as proxy_arp is set.
 func TestProxyForContainer(t *testing.T) {
 	for link, setup := range map[string][]string{
 		"c0":  nil,

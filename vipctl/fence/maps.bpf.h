@@ -68,8 +68,8 @@ struct uplink_entry {
 #define PROXY_FLAG 1 // proxies ARP and Neighbor Discovery for hosts behind other interfaces
 #define PVLAN_FLAG 2 // also proxies for isolated hosts on this interface (private VLAN, RFC 3069)
 
-// uplinks holds the interfaces that are known to lead to other hosts, by index. An interface that is
-// missing here is an uplink too, unless internal_links has it.
+// uplinks holds the interfaces that are known to lead to other hosts, by index. An interface that
+// is missing here is an uplink too, unless internal_links has it.
 struct {
 	__uint(type, BPF_MAP_TYPE_HASH);
 	__uint(max_entries, 4096);

@@ -77,8 +77,8 @@ func (t *nfTables) reset(tag string, vips vipLists) {
 	t.dirty = true
 }
 
-// setBlocklist replaces the blocklist with the sorted addrs. Like block and setRealServer, it may be
-// called only by the goroutine that owns the deadlines, and takes effect with the next apply.
+// setBlocklist replaces the blocklist with the sorted addrs. Like block and setRealServer, it may
+// be called only by the goroutine that owns the deadlines, and takes effect with the next apply.
 func (t *nfTables) setBlocklist(addrs []netip.Addr) {
 	realServer := maps.Clone(t.vips.Load().realServer)
 	maps.DeleteFunc(realServer, func(a netip.Addr, _ bool) bool { return !containsSorted(addrs, a) })

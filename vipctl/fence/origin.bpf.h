@@ -31,7 +31,7 @@ INLINE void clear_own_mark(const struct frame *f)
 {
 	struct __sk_buff *skb = f->skb;
 
-	// The barrier keeps the compiler from reusing a pointer to the field, which the verifier rejects.
+	// The barrier stops the compiler from keeping a pointer to the field: the verifier rejects it.
 	asm volatile("" : "+r"(skb));
 	skb->priority &= ~OWN_MARK;
 }
@@ -53,7 +53,8 @@ INLINE bool has_uplink_mac(const struct frame *f)
 }
 
 // is_sent_as_this_host reports whether other hosts would see an outgoing frame on an uplink as sent
-// by this host. That is not so for a bridged frame, or one from a container with its own MAC address.
+// by this host. That is not so for a bridged frame, or one from a container with its own MAC
+// address.
 INLINE bool is_sent_as_this_host(const struct frame *f)
 {
 	return f->marked || !f->ethernet || has_uplink_mac(f);

@@ -76,8 +76,8 @@ func (s standby) repliesOn(t *testing.T, link string, addr netip.Addr, expected 
 	return ok
 }
 
-// TestOutdatedListsBlockReplies checks that a host that has the VIPs but no lease sends no ARP reply
-// or Neighbor Advertisement for them after a change of its interfaces.
+// TestOutdatedListsBlockReplies checks that a host that has the VIPs but no lease sends no ARP
+// reply or Neighbor Advertisement for them after a change of its interfaces.
 func TestOutdatedListsBlockReplies(t *testing.T) {
 	addVIP6 := "ip addr add " + vip6.String() + "/64 nodad dev "
 	for name, tt := range map[string]struct {
@@ -86,8 +86,10 @@ func TestOutdatedListsBlockReplies(t *testing.T) {
 	}{
 		"MAC address changes": {after: []string{"ip link set eth0 address 02:00:00:00:00:77"}, link: "eth0"},
 		"new macvlan": {
-			after: []string{"ip link add late0 link eth0 type macvlan mode bridge", addVIP6 + "late0", "ip link set late0 up"},
-			link:  "eth0",
+			after: []string{
+				"ip link add late0 link eth0 type macvlan mode bridge", addVIP6 + "late0", "ip link set late0 up",
+			},
+			link: "eth0",
 		},
 		"veth that looks internal gets the VIP": {after: []string{addVIP6 + "eth1"}, link: "eth1"},
 		"container bridge gets its first uplink": {
@@ -149,8 +151,8 @@ func TestNICJoinsContainerBridge(t *testing.T) {
 	})
 }
 
-// TestPermanentVIPOnNewInterface checks that local programs receive no packets for a VIP that a dead
-// daemon has left, through an interface that was created later.
+// TestPermanentVIPOnNewInterface checks that local programs receive no packets for a VIP that a
+// dead daemon has left, through an interface that was created later.
 func TestPermanentVIPOnNewInterface(t *testing.T) {
 	s := newStandby(t, 0)
 	vips := []netip.Addr{vip4, vip6}
@@ -207,13 +209,15 @@ func TestRelayAfterMACChange(t *testing.T) {
 	nstest.ProbeAddr(t, r.client.ListenPacket(t, "eth0"), r.client.MAC(t, "eth0"), vip4, long)
 	sendUDP(t, r.previous, netip.AddrPortFrom(vip4, 53), addrPort("192.0.2.3", 9), 10)
 	mac := string(r.previous.MAC(t, "eth0"))
-	if nstest.WaitForFrame(t, capture, short, func(b []byte) bool { return hasSender(b, vip4) && string(b[6:12]) == mac }) {
+	fromPrevious := func(b []byte) bool { return hasSender(b, vip4) && string(b[6:12]) == mac }
+	if nstest.WaitForFrame(t, capture, short, fromPrevious) {
 		t.Errorf("the previous owner sent a frame from %s with its new MAC address, want none", vip4)
 	}
 }
 
-// TestMarkIsCleared checks that the owner's frames reach the queueing discipline with their original
-// priority, and that the fence leaves the mark on other addresses, which may be another cluster's.
+// TestMarkIsCleared checks that the owner's frames reach the queueing discipline with their
+// original priority, and that the fence leaves the mark on other addresses, which may be another
+// cluster's.
 func TestMarkIsCleared(t *testing.T) {
 	h := newSandboxHost(t)
 	s := newSandbox(t, bpfObject, TCX, true)

@@ -51,11 +51,11 @@ func (f *Fence) addVirtualMACUplink(index int, mac net.HardwareAddr) error {
 	return nil
 }
 
-// SetUplinks sets the interfaces that are known to lead to the LAN. The VIPs passed to SetBlocklist,
-// which this host must not send from without a lease, are blocked on all other interfaces too,
-// except on those that the fence has found to lead only to local containers and VMs. The list
-// overrides that finding, enables proxy replies, and gives the MAC addresses by which the fence
-// recognizes this host's frames if nftables has not marked them.
+// SetUplinks sets the interfaces that are known to lead to the LAN. The VIPs passed to
+// SetBlocklist, which this host must not send from without a lease, are blocked on all other
+// interfaces too, except on those that the fence has found to lead only to local containers and
+// VMs. The list overrides that finding, enables proxy replies, and gives the MAC addresses by which
+// the fence recognizes this host's frames if nftables has not marked them.
 //
 // AttachAll, Attach and Monitor add uplinks too, and update their MAC addresses. Their changes
 // since the previous SetUplinks call take precedence, because list may have been made before them.

@@ -126,8 +126,8 @@ func TestOtherVersions(t *testing.T) {
 	}
 }
 
-// TestUpgradeKeepsContainersWorking checks that Open replaces the programs and the nftables table of
-// release 9e9ceb67, which has no list of internal interfaces, without blocking a container.
+// TestUpgradeKeepsContainersWorking checks that Open replaces the programs and the nftables table
+// of release 9e9ceb67, which has no list of internal interfaces, without blocking a container.
 func TestUpgradeKeepsContainersWorking(t *testing.T) { // not parallel: withObject replaces a package variable
 	n := newNetwork(t)
 	var old *Fence

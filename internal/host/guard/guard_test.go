@@ -10,8 +10,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/nstest"
 )
 
-// TestEnforceRestoresIPFilter checks that a host whose daemon does not start after a reboot gets the
-// nftables table for IP packets, if it had one before.
+// TestEnforceRestoresIPFilter checks that a host whose daemon does not start after a reboot gets
+// the nftables table for IP packets, if it had one before.
 func TestEnforceRestoresIPFilter(t *testing.T) {
 	nstest.New(t).Run(t, func() error {
 		b := Blocklist{Cluster: "c", Addresses: []netip.Addr{netip.MustParseAddr("192.0.2.200")}}

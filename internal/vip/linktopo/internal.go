@@ -52,9 +52,9 @@ func (h Host) Internal() []netlink.Link {
 	return internal
 }
 
-// looksInternal reports whether the type of an interface, and those of its ports, show that it stays
-// inside the host. inside is the result of HostInternal. A NIC never does, not even as a port, so
-// the fence blocks it if it joins an internal bridge.
+// looksInternal reports whether the type of an interface, and those of its ports, show that it
+// stays inside the host. inside is the result of HostInternal. A NIC never does, not even as a
+// port, so the fence blocks it if it joins an internal bridge.
 //
 //quorate:rule internal-only-if-known
 func looksInternal(l netlink.Link, inside map[int]bool) bool {

@@ -17,8 +17,8 @@ import (
 )
 
 // TestHostsPermanentVIP makes the VIPs of an active group permanent, and kills the owner. Its host
-// must not serve them, even to local programs or on a new interface, and its next daemon must remove
-// them.
+// must not serve them, even to local programs or on a new interface, and its next daemon must
+// remove them.
 func TestHostsPermanentVIP(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()

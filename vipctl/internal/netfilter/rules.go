@@ -134,8 +134,9 @@ func bitwise(mask, xor uint32) expr.Any {
 
 // addressIn matches a packet whose network header has an element of set at offset.
 func addressIn(set *nftables.Set, offset uint32) []expr.Any {
+	length := set.KeyType.Bytes
 	return []expr.Any{
-		&expr.Payload{DestRegister: register, Base: expr.PayloadBaseNetworkHeader, Offset: offset, Len: set.KeyType.Bytes},
+		&expr.Payload{DestRegister: register, Base: expr.PayloadBaseNetworkHeader, Offset: offset, Len: length},
 		&expr.Lookup{SourceRegister: register, SetID: set.ID, SetName: set.Name},
 	}
 }
