@@ -237,7 +237,7 @@ var knownOutages = []struct {
 		},
 	},
 	{
-		name:  "owner's last report outlives its service",
+		name:  "outdated report of the owner",
 		setup: availabilitySetup{topology: dedicatedWitness},
 		states: func() []faultSet {
 			hosts := [numVoters]hostFaults{0: {noCarrier: true}}
