@@ -207,7 +207,7 @@ func (o *availabilityOracle) checkOwner() {
 // checkVerdicts checks property 3: no node claims that a VIP is up while it is down. A node learns of
 // an outage within two leases.
 func (o *availabilityOracle) checkVerdicts() {
-	if o.downFor <= 2*o.env.Leases[0] {
+	if o.now-o.monitor.servedUntil <= 2*o.env.Leases[0] {
 		return
 	}
 	for _, h := range o.hosts {
