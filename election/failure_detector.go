@@ -213,8 +213,8 @@ func (fd *FailureDetector) receivesFrom(now Instant, voter, id fsm.InstanceID, w
 
 // Lost reports whether node id is lost, and since when this node has known it. A node is lost if no
 // majority of the voters receives from it, or if it reports that it receives from no majority of
-// those that do. In both cases it gets no confirmations and cannot hold a group. Call Lost only while CanDeclareLost
-// is true.
+// those that do. In both cases it gets no confirmations and cannot hold a group. Call Lost only
+// while CanDeclareLost is true.
 //
 // A node that is unreachable only from the leader is not lost, so a network fault between the
 // leader and one node moves no group.
@@ -244,15 +244,16 @@ func (fd *FailureDetector) reportsIsolation(now Instant, id fsm.InstanceID, vote
 		return false
 	}
 	return !voters.MajorityMatches(func(v fsm.InstanceID) bool {
-		return v == id || r.receivesFrom(v, max(fd.maxSilence(v), fd.SilenceTimeout(id))) && !fd.deniesReceiving(now, v, id)
+		within := max(fd.maxSilence(v), fd.SilenceTimeout(id))
+		return v == id || r.receivesFrom(v, within) && !fd.deniesReceiving(now, v, id, within)
 	})
 }
 
-// deniesReceiving reports whether a voter is known not to receive from node id. A voter whose reports
-// do not reach this node might well receive from it.
-func (fd *FailureDetector) deniesReceiving(now Instant, voter, id fsm.InstanceID) bool {
+// deniesReceiving reports whether a voter is known not to have received from node id within the given
+// duration. A voter whose reports do not reach this node might well receive from it.
+func (fd *FailureDetector) deniesReceiving(now Instant, voter, id fsm.InstanceID, within time.Duration) bool {
 	isKnown := voter == fd.self || fd.reportIsRecent(now, voter)
-	return isKnown && !fd.Receives(now, voter, id)
+	return isKnown && !fd.receivesFrom(now, voter, id, within)
 }
 
 // HasQuorum reports whether this node receives from a majority of the voters, counting itself.

@@ -2,6 +2,7 @@ package lease
 
 import (
 	"slices"
+	"time"
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
@@ -11,13 +12,17 @@ import (
 // A host that is cut off from the other hosts is known to them only through the witness, and a shared
 // witness reports nothing but the age of the host's last renewal. If such a host cannot serve, its
 // renewals only keep the others from replacing it. The host is then stranded, and withholds its
-// renewals from the witness, apart from a rare probe. To the voters that is the same as lost
+// renewals from the witness, apart from a periodic probe. To the voters that is the same as lost
 // datagrams, so it has no effect on safety.
 
-// strandedProbeLeases is the interval between the probes of a stranded host, in lease durations. The
-// host looks alive for one lease after each probe, and the rest is enough to replace it. Recovery
-// does not wait for a probe, because the witness also sends renewals unasked.
-const strandedProbeLeases = 8
+// probeMargin is the time allowed for an election and an assignment between two probes.
+const probeMargin = 500 * time.Millisecond
+
+// probeInterval returns the interval between the probes of a stranded host. The host looks alive for a
+// lease after each probe, and the others poll the witness only once per renewal interval. A longer
+// interval would delay recovery: a shared witness that has restarted cannot send to a host until it has
+// received from it.
+func (m *Manager) probeInterval() time.Duration { return m.shared.Lease*3/2 + probeMargin }
 
 // withholdsFromWitness reports whether the renewal with the given groups must not be sent to a witness.
 func (m *Manager) withholdsFromWitness(groups []election.GroupState) bool {
@@ -29,7 +34,7 @@ func (m *Manager) withholdsFromWitness(groups []election.GroupState) bool {
 	if w.strandedSince == 0 {
 		w.strandedSince = m.shared.Now
 	}
-	return m.hasBeenStranded() && m.shared.Since(w.lastSent) < strandedProbeLeases*m.shared.Lease
+	return m.hasBeenStranded() && m.shared.Since(w.lastSent) < m.probeInterval()
 }
 
 // hasBeenStranded reports whether this host has been stranded for a whole lease.
