@@ -12,11 +12,13 @@ import (
 // most of the group's state, which for thousands of groups is far larger than the processor's cache.
 // Nearly always, the result is only that the group is idle or served. Such a group is marked as
 // routine after its state machine has run, and its report is then derived from its lifecycle alone.
-// Likewise, a confirmation of its lease only moves its deadline. The mark is cleared when the state machine is scheduled to run again.
+// Likewise, a confirmation of its lease only moves its deadline. The mark is cleared when the state
+// machine is scheduled to run again.
 
 // isRoutine reports whether the group is settled and has nothing to report but its phase, and will
-// remain so until its state machine is scheduled. The second condition rules out the features whose
-// state changes with time or with the reports of other nodes.
+// remain so until its state machine is scheduled. VRRP, BGP, before_active, owner-only health checks,
+// holding without a quorum and relayed connections rule that out, because their state changes with
+// time or with the reports of other nodes.
 func (g *group) isRoutine() bool {
 	if g.lifecycle.dirty || !g.groups.PreviousRun.Done || !g.isSettled() {
 		return false
