@@ -41,6 +41,8 @@ const (
 	// checkDetectionTime is enough for a health check of these runs to fail or recover, and for the
 	// standbys to verify that.
 	checkDetectionTime = 4 * time.Second
+	// lossMemory is how long a node may still report heavy packet loss after it has ended.
+	lossMemory = 40 * time.Second
 	// watchTime is how long a state is judged after it has settled.
 	watchTime = 8 * time.Second
 	// maxFailoverDelay is the longest delay of a failover for a group that circles.
@@ -94,6 +96,9 @@ func (o *availabilityOracle) begin(f faultSet) {
 	for i, h := range f.hosts {
 		if h.failingCheck != o.faults.hosts[i].failingCheck {
 			o.detectionTime = max(o.detectionTime, checkDetectionTime)
+		}
+		if o.faults.hasLoss() && !o.faults.hasLossFreePath(i) && f.hasLossFreePath(i) {
+			o.detectionTime = max(o.detectionTime, lossMemory)
 		}
 		if h.hungDisk && h != o.faults.hosts[i] {
 			o.detectionTime = max(o.detectionTime, diskProbeInterval+rafttiming.DiskStall)

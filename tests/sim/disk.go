@@ -12,7 +12,8 @@ import (
 const diskProbeInterval = 5 * time.Second
 
 // A hungDisk is a disk whose writes do not return. The first write of Raft blocks its main loop.
-// From then on the host neither votes, appends nor learns of commits, and only heartbeats pass.
+// From then on the host neither votes, appends nor learns of commits. Heartbeats still pass, and a
+// leader still sends the entries that it has, but processes no reply.
 type hungDisk struct {
 	stalled     bool // a write is pending
 	raftBlocked bool // Raft's main loop is waiting for a write
@@ -68,19 +69,18 @@ func (h *host) tryRaftWrite() bool {
 
 func (h *host) isRaftBlocked() bool { return h.hungDisk != nil && h.hungDisk.raftBlocked }
 
-// isReplicationBlocked reports whether a hung disk keeps the leader l from replicating its log to f.
-func (w *World) isReplicationBlocked(l, f *host) bool {
-	hasNewEntries := !l.isRaftBlocked() && w.raft.Last(l.i) != w.raft.Last(f.i)
-	if hasNewEntries || w.raft.Term(l.i) > w.raft.Term(f.i) {
+// isFollowerBlocked reports whether a hung disk keeps f from accepting the log of the leader l.
+func (w *World) isFollowerBlocked(l, f *host) bool {
+	if w.raft.Last(l.i) != w.raft.Last(f.i) || w.raft.Term(l.i) > w.raft.Term(f.i) {
 		f.tryRaftWrite()
 	}
-	return l.isRaftBlocked() || f.isRaftBlocked()
+	return f.isRaftBlocked()
 }
 
-// sendBareHeartbeat delivers a heartbeat that bypasses the blocked main loop of l or f.
+// sendBareHeartbeat delivers a heartbeat of the leader l that bypasses the blocked main loop of f.
 func (w *World) sendBareHeartbeat(l, f *host) {
 	term := w.raft.Term(l.i)
-	if f.isRaftBlocked() && term > w.raft.Term(f.i) {
+	if term > w.raft.Term(f.i) {
 		if d := f.hungDisk; term > d.heartbeatLeader.Term {
 			d.heartbeatLeader = raftmodel.Leader{Server: l.i, Term: term}
 		}

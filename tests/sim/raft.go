@@ -278,7 +278,7 @@ func (w *World) replicate(l, f *host) {
 	if !w.raftReachable(l.i, f.i) || !w.raft.IsLeader(l.i) {
 		return
 	}
-	if w.isReplicationBlocked(l, f) {
+	if w.isFollowerBlocked(l, f) {
 		w.sendBareHeartbeat(l, f)
 		return
 	}
@@ -286,7 +286,7 @@ func (w *World) replicate(l, f *host) {
 	if w.chance(w.env.Lag) {
 		upTo = w.raft.CommitIndex(f.i) + uint64(w.rng.IntN(4))
 	}
-	answered := w.passesStreams(f.i, l.i)
+	answered := w.passesStreams(f.i, l.i) && !l.isRaftBlocked()
 	term := w.raft.Term(l.i)
 	sent := w.raft.Replicate(l.i, f.i, upTo, answered)
 	switch sent {
