@@ -105,7 +105,7 @@ func (a *admission) Tick() {
 // overdue. A live node from which nothing arrives at all does not count: that indicates a network
 // partition, which may last.
 func (a *admission) isOverloaded() bool {
-	return a.shared.Since(a.lastTick) > a.shared.RenewInterval*3/2 || a.shared.AnyOtherNode(func(n fsm.Node) bool {
+	return a.shared.Since(a.lastTick) > a.shared.RenewInterval*5/4 || a.shared.AnyOtherNode(func(n fsm.Node) bool {
 		gap := a.shared.Detector.SinceLastDatagram(a.shared.Now, n.ID)
 		lease := a.shared.Detector.SilenceTimeout(n.ID)
 		return gap >= lease*2/3 && gap < 2*lease && a.shared.IsAlive(n.ID)
