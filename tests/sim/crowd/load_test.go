@@ -47,7 +47,8 @@ func TestColdStartIsBatched(t *testing.T) {
 func TestSlowHostsKeepServedGroups(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	const cost = 150 * time.Microsecond
+	// From about 150 µs on, the renewals that list all groups overload the hosts by themselves.
+	const cost = 120 * time.Microsecond
 	for _, placement := range []fsm.Placement{fsm.PlacementLeader, fsm.PlacementPriority} {
 		w := formed(t, Env{Nodes: 3, Document: Document(1)})
 		follower := w.Nodes[(w.Leader().i+1)%len(w.Nodes)]
