@@ -31,6 +31,9 @@ type availabilityOracle struct {
 	mayLookLikeFlood bool
 	// lossyOwner is the last host that held the VIP under packet loss without a loss-free majority.
 	lossyOwner *host
+	// The latest assignment that each host has applied, and when.
+	epochs     [numVoters]uint64
+	assignedAt [numVoters]time.Duration
 	// detectionTime is how long the nodes may need to notice the changes since the last settled state.
 	detectionTime time.Duration
 	downFor       time.Duration // the length of the current outage
@@ -121,6 +124,7 @@ func (o *availabilityOracle) reportf(format string, args ...any) {
 // step advances the world, and checks property 1: the VIP is up whenever a host could serve it.
 func (o *availabilityOracle) step() {
 	o.run(lockstep)
+	o.trackAssignments()
 	servers := o.servers()
 	o.trackFlood(servers)
 	o.downFor += lockstep
@@ -137,6 +141,16 @@ func (o *availabilityOracle) step() {
 	}
 	if limit := o.outageLimit(); o.avoidableFor > limit {
 		o.reportf("the VIP is down for more than %v, want n%d to serve it", limit, servers[0].i+1)
+	}
+}
+
+// trackAssignments updates assignedAt.
+func (o *availabilityOracle) trackAssignments() {
+	for i, h := range o.hosts {
+		if epoch := o.state(h).Assignments["web"].Epoch; epoch != o.epochs[i] {
+			o.epochs[i] = epoch
+			o.assignedAt[i] = o.now
+		}
 	}
 }
 
@@ -210,13 +224,14 @@ func (o *availabilityOracle) checkOwner() {
 }
 
 // checkVerdicts checks property 3: no node claims that a VIP is up while it is down. A node learns of
-// an outage within two leases.
+// an outage within two leases. When it learns of a planned move, it expects the VIP for one more.
 func (o *availabilityOracle) checkVerdicts() {
 	if o.now-o.monitor.servedUntil <= 2*o.env.Leases[0] {
 		return
 	}
 	for _, h := range o.hosts {
-		if !h.isRunning() || h.isSharedWitness() {
+		justMoved := o.now-o.assignedAt[h.i] <= o.env.Leases[0]
+		if !h.isRunning() || h.isSharedWitness() || justMoved {
 			continue
 		}
 		found := diagnose.Findings(h.agent.Core().Status(h.clock()))
