@@ -219,6 +219,16 @@ var knownOutages = []struct {
 		},
 	},
 	{
+		name:  "preferred host with one cut and one lossy link",
+		setup: availabilitySetup{priority: map[string]uint8{"n1": 150, "n2": 200, "n3": 100}, preempt: true},
+		states: func() []faultSet {
+			inbound := faultSet{cut: cutPaths([2]int{0, 1})}
+			inbound.loss[2][1] = 0.9
+			outbound := faultSet{cut: cutPaths([2]int{1, 0}), loss: inbound.loss}
+			return []faultSet{inbound, inbound, outbound, outbound}
+		},
+	},
+	{
 		name:  "second crash after loss on the link to the leader",
 		setup: availabilitySetup{owner: 1, priority: map[string]uint8{"n1": 100, "n2": 200, "n3": 150}},
 		states: func() []faultSet {

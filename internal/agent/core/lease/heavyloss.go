@@ -10,12 +10,13 @@ const (
 	heavyLossEnds   = 0.15
 )
 
-// updateHeavyLoss decides whether this node reports heavy packet loss. Voters that have fallen silent
-// count with their last measurement, because heavy loss itself causes such silences.
+// updateHeavyLoss decides whether this node reports heavy packet loss. It uses the measurements as of
+// the last contact with a majority, because heavy loss itself interrupts that contact.
 func (m *Manager) updateHeavyLoss() {
 	threshold := heavyLossBegins
 	if m.shared.HeavyLoss {
 		threshold = heavyLossEnds
 	}
-	m.shared.HeavyLoss = m.shared.State.Level >= heavyLossLevel && m.majorityLoss(m.shared.StartedAt) >= threshold
+	loss := m.majorityLoss(m.majorityTime((*peerPath).lastMutualContact))
+	m.shared.HeavyLoss = m.shared.State.Level >= heavyLossLevel && loss >= threshold
 }

@@ -128,8 +128,8 @@ func (m *Manager) networkCause(start election.Instant, length time.Duration) fsm
 	return fsm.LapseCause{Kind: fsm.CauseUnreachable, For: length}
 }
 
-// majorityLoss returns the packet loss to the best majority of the voters. It ignores voters that
-// had already fallen silent before the given time, because their measurements are out of date.
+// majorityLoss returns the packet loss to the best majority of the voters. It ignores voters with
+// which contact had ended before the given time, because their measurements are out of date.
 func (m *Manager) majorityLoss(at election.Instant) float64 {
 	// MajorityValue picks the majority with the highest values, so the losses are negated.
 	return -election.MajorityValue(m.shared.VoterLog.Last, func(id fsm.InstanceID) (float64, bool) {
@@ -137,7 +137,7 @@ func (m *Manager) majorityLoss(at election.Instant) float64 {
 			return 0, true
 		}
 		p := m.retransmit.paths[id]
-		if p == nil || at.Sub(p.meter.LastReceived()) >= 2*m.shared.Detector.SilenceTimeout(id) {
+		if p == nil || at.Sub(p.lastMutualContact()) >= 2*m.shared.Detector.SilenceTimeout(id) {
 			return 0, false
 		}
 		q, _ := p.meter.Quality()

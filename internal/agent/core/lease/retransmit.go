@@ -47,6 +47,11 @@ type peerPath struct {
 	refused bool
 }
 
+// lastMutualContact returns the latest time at which renewals are known to have passed both ways.
+func (p *peerPath) lastMutualContact() election.Instant {
+	return min(p.meter.LastReceived(), p.lastDelivered)
+}
+
 // A retransmitter tracks which peers need an extra renewal.
 type retransmitter struct {
 	paths map[fsm.InstanceID]*peerPath
