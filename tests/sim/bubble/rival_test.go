@@ -64,7 +64,12 @@ func withGrownCluster(t *testing.T, n, spares int, f func(c *testCluster)) {
 func (c *testCluster) servedBy(bound time.Duration, hosts ...*host) {
 	c.t.Helper()
 	took := c.await("only the expected hosts to serve the VIPs", bound, func() bool {
-		return c.unsettled() == "" && !slices.ContainsFunc(c.hosts, func(h *host) bool {
+		if c.unsettled() != "" {
+			return false
+		}
+		c.checker.mu.Lock()
+		defer c.checker.mu.Unlock()
+		return !slices.ContainsFunc(c.hosts, func(h *host) bool {
 			return !slices.Contains(hosts, h) && (h.kernel.serves(vips[0]) || h.kernel.serves(vips[1]))
 		})
 	})
