@@ -49,6 +49,13 @@ func (f *faultSet) isLossFree(a, b int) bool {
 	return f.isConnected(a, b) && f.loss[a][b] == 0 && f.loss[b][a] == 0
 }
 
+// passesTCP reports whether a connection between two hosts makes progress. It needs both directions,
+// and its retransmissions back off for minutes under extreme loss.
+func (f *faultSet) passesTCP(a, b int) bool {
+	const stallingLoss = 0.9
+	return !f.cut[a][b] && !f.cut[b][a] && max(f.loss[a][b], f.loss[b][a]) < stallingLoss
+}
+
 // hasLossFreePath reports whether host a has a loss-free two-way path to any other host.
 func (f *faultSet) hasLossFreePath(a int) bool {
 	return f.isLossFree(a, (a+1)%numVoters) || f.isLossFree(a, (a+2)%numVoters)
@@ -162,7 +169,7 @@ func (c *checkedCluster) inject(f *faultSet) {
 	for a, h := range c.hosts {
 		for b := range c.hosts {
 			c.net.datagramsBlocked[a][b] = f.cut[a][b]
-			c.net.streamsBlocked[a][b] = f.cut[a][b] || f.cut[b][a] // TCP needs both directions
+			c.net.streamsBlocked[a][b] = !f.passesTCP(a, b)
 			c.net.loss[a][b] = f.loss[a][b]
 		}
 		c.injectHostFaults(h, f.hosts[a])

@@ -44,8 +44,9 @@ const (
 	// checkDetectionTime is enough for a health check of these runs to fail or recover, and for the
 	// standbys to verify that.
 	checkDetectionTime = 4 * time.Second
-	// lossMemory is how long a node may still report heavy packet loss after it has ended.
-	lossMemory = 40 * time.Second
+	// recoveryTime is how long a node may still be avoided after heavy packet loss has ended, or after
+	// its hellos on the client LAN are answered again.
+	recoveryTime = 40 * time.Second
 	// watchTime is how long a state is judged after it has settled.
 	watchTime = 8 * time.Second
 	// maxFailoverDelay is the longest delay of a failover for a group that circles.
@@ -100,8 +101,10 @@ func (o *availabilityOracle) begin(f faultSet) {
 		if h.failingCheck != o.faults.hosts[i].failingCheck {
 			o.detectionTime = max(o.detectionTime, checkDetectionTime)
 		}
-		if o.faults.hasLoss() && !o.faults.hasLossFreePath(i) && f.hasLossFreePath(i) {
-			o.detectionTime = max(o.detectionTime, lossMemory)
+		lossEnds := o.faults.hasLoss() && !o.faults.hasLossFreePath(i) && f.hasLossFreePath(i)
+		carrierReturns := o.faults.hosts[i].noCarrier && !h.noCarrier
+		if lossEnds || carrierReturns {
+			o.detectionTime = max(o.detectionTime, recoveryTime)
 		}
 		if h.hungDisk && h != o.faults.hosts[i] {
 			o.detectionTime = max(o.detectionTime, diskProbeInterval+rafttiming.DiskStall)
