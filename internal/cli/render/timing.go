@@ -17,8 +17,9 @@ func WriteTiming(p *termui.Page, r *timing.Report) {
 		humanize.PreciseDuration(r.WorstFailoverMS), r.Node)
 	p.Line("This assumes a failed election round and a slow disk. A typical failover takes about one lease.")
 	p.Line("If several faults coincide, a failover can take %s: add three leases for an owner that cannot receive, "+
-		"%s for a hung disk, three times raft-election, and not-open.",
-		humanize.PreciseDuration(r.CompoundFailoverMS), humanize.PreciseDuration(election.Millis(rafttiming.DiskStall)))
+		"%s for a hung disk, three times raft-election, and not-open or %s, whichever is longer.",
+		humanize.PreciseDuration(r.CompoundFailoverMS), humanize.PreciseDuration(election.Millis(rafttiming.DiskStall)),
+		humanize.PreciseDuration(election.Millis(rafttiming.UnreachedTimeout)))
 	if len(r.BeforeActive) > 0 {
 		p.Line("Groups with a before_active hook (%s) are also down while their service stops and starts.",
 			humanize.JoinTruncated(r.BeforeActive))

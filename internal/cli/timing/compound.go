@@ -17,7 +17,7 @@ func CompoundFailover(lease, grace time.Duration) time.Duration {
 	detection := 3 * lease
 	// Raft's own timers elect a leader if every campaign is lost.
 	fallbackElection := 3 * raftnode.TimeoutForLease(lease)
-	// The first successor may have a fault that is not known yet.
-	failedTakeover := election.TakeoverTimeoutLeases * lease
+	// The first successor may have a fault that is not known yet, or only another leader may reach it.
+	failedTakeover := max(election.TakeoverTimeoutLeases*lease, rafttiming.UnreachedTimeout)
 	return detection + rafttiming.DiskStall + fallbackElection + failedTakeover + config.WorstFailover(lease, grace)
 }

@@ -27,4 +27,8 @@ const (
 	// DiskStall is how long a write may take before the disk counts as stalled. A leader then hands
 	// over the leadership.
 	DiskStall = time.Second
+
+	// UnreachedTimeout is how long a group may be down before the leader suspects its own connections,
+	// and tries another leader that is not known to be better.
+	UnreachedTimeout = 5 * time.Second
 )
