@@ -180,7 +180,7 @@ func (o *availabilityOracle) watch() {
 			o.checkMove(assignment, next, &lossyTurns)
 			assignment = next
 		}
-		if o.Holder(0) == nil && o.hasMajority(holder) && lossyTurns == 0 {
+		if o.Holder(0) == nil && lossyTurns == 0 && slices.Contains(o.servers(), holder) {
 			o.reportf("the VIP went down on n%d after the cluster had settled, want it to stay up", holder.i+1)
 		}
 		if o.downFor > 0 && o.downFor%verdictInterval == 0 {
@@ -262,11 +262,18 @@ func (o *availabilityOracle) servers() (servers []*host) {
 		hasLeader := slices.ContainsFunc(o.hosts, func(l *host) bool {
 			return o.isWorkingPair(h, l) && (o.canWinVote(h, l) || o.canWinVote(l, h))
 		})
-		if eligible && hasLeader {
+		if eligible && hasLeader && !o.startedOutOfReach(h) {
 			servers = append(servers, h)
 		}
 	}
 	return servers
+}
+
+// startedOutOfReach reports whether h has started while cut off from the current leader, and so does
+// not know which entries of its log are committed.
+func (o *availabilityOracle) startedOutOfReach(h *host) bool {
+	l := o.leader()
+	return !o.state(h).Formed() && l != nil && !o.canCall(l.i, h.i)
 }
 
 // members returns the hosts that are not witnesses.
