@@ -37,7 +37,7 @@ var nodeStateWriters = map[string]string{
 
 	"VoterLog": "leader", "Leader": "leader", "DiskErr": "leader", "SetVoterLog": "leader",
 
-	"FenceAttachErr": "groups", "SupersededErr": "groups",
+	"FenceAttachErr": "groups", "SupersededErr": "groups", "CoalescingNICs": "groups",
 
 	"SharedLANs": "lanreach", "RouteRetention": "lanreach",
 }

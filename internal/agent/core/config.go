@@ -29,8 +29,8 @@ type Config struct {
 	// Standalone is true if there is no cluster, so that only the process itself stops the host
 	// from serving a VIP.
 	Standalone bool
-	// CanRelay is true if this host can forward the packets of established connections to the
-	// previous owner of a group.
+	// CanRelay is true if this host's kernel and fence can forward the packets of established
+	// connections to the previous owner of a group. See also NodeState.IsRelayAvailable.
 	CanRelay bool
 	// MaxLeaseBound is the longest lease bound (a lease plus its grace period) that this node
 	// confirmed as a voter before the daemon restarted.

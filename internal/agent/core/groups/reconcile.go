@@ -102,6 +102,7 @@ func (gs *Groups) onReconcileResult(ev core.ReconcileResult) {
 		return
 	}
 	gs.setUninstallable(ev.Uninstallable)
+	gs.setCoalescingNICs(ev.CoalescingNICs)
 	if ev.NetworksChanged {
 		for _, g := range gs.table.all() {
 			g.resolveLinks()

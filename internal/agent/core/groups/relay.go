@@ -80,7 +80,7 @@ func (g *group) plannedMoveSource() previousOwner {
 // group's VIPs, must forward packets to a previous owner that might still have established
 // connections.
 func (g *group) shouldRelayForPreviousOwner() bool {
-	if g.def.KeepFor <= 0 || !g.shared.CanRelay || !g.shared.IsFenced() {
+	if g.def.KeepFor <= 0 || !g.shared.IsRelayAvailable() || !g.shared.IsFenced() {
 		return false
 	}
 	prev := g.plannedMoveSource()
@@ -107,7 +107,7 @@ func (g *group) canKeepConnections() bool {
 		// be kept too.
 		obstacle = "a configuration change is still removing VIPs from the group"
 	case !p.Health.Relays:
-		obstacle = "the next owner cannot relay connections, which requires Linux 5.10 and fence: bpf"
+		obstacle = "the next owner cannot relay connections, " + relayRequirements
 	case !g.groups.LANs.SharesLANs(g.name, p):
 		obstacle = "this node and the next owner do not reach each other on the group's LAN"
 	}

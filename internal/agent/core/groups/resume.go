@@ -25,7 +25,7 @@ func (g *group) wasLostHere() bool {
 // owner that was lost. wait is how long it must withhold resets while that owner is silent, or zero
 // if that owner is back already.
 func (g *group) relayForLostOwner() (wait time.Duration, relay bool) {
-	if g.def.KeepOnFailover == 0 || !g.shared.CanRelay || !g.shared.IsFenced() {
+	if g.def.KeepOnFailover == 0 || !g.shared.IsRelayAvailable() || !g.shared.IsFenced() {
 		return 0, false
 	}
 	for _, o := range g.previousOwners {
@@ -98,7 +98,7 @@ func (g *group) resumeObstacle(addrs []vipctl.Address, until election.Instant) s
 	case g.groups.SkipConnectionWait || g.shared.Now < g.groups.manualReleaseUntil:
 		return "this node is stopping or was released manually"
 	case !g.shared.Peer(g.assignment().Owner).Health.Relays:
-		return "the new owner cannot relay connections, which requires Linux 5.10 and fence: bpf"
+		return "the new owner cannot relay connections, " + relayRequirements
 	case slices.ContainsFunc(g.previousOwners, g.usesRelay):
 		return "another previous owner still has connections of this group, and the new owner relays for only one host"
 	}
