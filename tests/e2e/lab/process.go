@@ -33,6 +33,8 @@ type Command struct {
 	// Memory is the cgroup to start the process in. If it is nil, the process inherits the test
 	// process's cgroup.
 	Memory *MemoryCgroup
+	// ExtraFiles are inherited by the process, as descriptors 3 and up.
+	ExtraFiles []*os.File
 }
 
 // A Process is a daemon under test together with its descendants. Its methods are safe for
@@ -80,6 +82,7 @@ func (l *Lab) start(ns *netns, c Command) (*Process, error) {
 	p.cmd.Env = append(os.Environ(), c.Env...)
 	p.cmd.Stdout = log
 	p.cmd.Stderr = log
+	p.cmd.ExtraFiles = c.ExtraFiles
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL}
 
 	l.mu.Lock()

@@ -49,8 +49,9 @@ type TCPStreams struct {
 	closing     atomic.Bool
 	BytesEchoed atomic.Int64 // total bytes echoed correctly
 
-	mu     sync.Mutex
-	Errors []error
+	mu           sync.Mutex
+	Errors       []error
+	longestPause time.Duration
 }
 
 // MoveDuringTransfer returns a fault that performs a planned move during a verified TCP transfer,
@@ -126,6 +127,7 @@ func (s *TCPStreams) echoLoop(c net.Conn, size int, interval time.Duration) erro
 		if err := c.SetDeadline(time.Now().Add(time.Minute)); err != nil {
 			return err
 		}
+		sent := Now()
 		if _, err := c.Write(block); err != nil {
 			return err
 		}
@@ -135,9 +137,24 @@ func (s *TCPStreams) echoLoop(c net.Conn, size int, interval time.Duration) erro
 		if !bytes.Equal(block, back) {
 			return errors.New("the echoed data differs from the data that was sent")
 		}
+		s.recordPause(Now().Sub(sent))
 		s.BytesEchoed.Add(int64(size))
 		<-time.After(interval)
 	}
+}
+
+func (s *TCPStreams) recordPause(d time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.longestPause = max(s.longestPause, d)
+}
+
+// LongestPause returns the longest time from sending a block until its echo was complete. A block
+// that is still unanswered does not count.
+func (s *TCPStreams) LongestPause() time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.longestPause
 }
 
 // NumFailed returns the number of connections that have failed.

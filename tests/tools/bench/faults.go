@@ -19,6 +19,8 @@ const (
 	// announces 1,000 addresses.
 	slowHeartbeat = 200 * time.Millisecond
 	maxAttempts   = 3 // per fault, if the probe stalls during the measurement
+	// maxProbeGap is the time without a request from which the probe counts as stalled.
+	maxProbeGap = 10 * time.Millisecond
 )
 
 var faults = []string{"cut", "pull", "kill", "freeze", "stop", "move"}
@@ -99,7 +101,7 @@ func (b *benchmark) measureFault(ctx context.Context, c namedContender, fault st
 		if err != nil {
 			return fmt.Errorf("%s, %s: %w", c.name, fault, err)
 		}
-		if o.probeGap < 10*time.Millisecond || n == maxAttempts {
+		if o.probeGap < maxProbeGap || n == maxAttempts {
 			b.add(Series{Who: c.name, What: fault, HeartbeatMS: millis(heartbeat), Size: 1}, millis(o.outage),
 				millis(twoOwners))
 			return nil

@@ -15,6 +15,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -41,7 +42,7 @@ func main() {
 	flag.StringVar(&opt.page, "page", "", "also write this manual page, and its chart in the same directory")
 	flag.StringVar(&opt.from, "from", "", "read the results from this bench.json instead of measuring")
 	flag.StringVar(&opt.only, "only", "", "run only the parts whose title contains this text; "+
-		"with -page it must be "+pausesTitle+", and only that section is updated")
+		"with -page it must be "+strings.Join(sectionTitles(), " or ")+", and only that section is updated")
 	flag.DurationVar(&opt.limit, "time", 29*time.Minute, "time budget; a larger one allows more runs of each fault")
 	flag.IntVar(&opt.runs, "runs", 3, "minimum number of runs of each fault, even if they exceed -time")
 	flag.Parse()
@@ -56,9 +57,9 @@ func main() {
 }
 
 func bench(ctx context.Context, opt options) error {
-	if opt.page != "" && opt.only != "" && opt.only != pausesTitle {
+	if opt.page != "" && opt.only != "" && !slices.Contains(sectionTitles(), opt.only) {
 		return fmt.Errorf("cannot update %s from only %q: measure everything, or only %s",
-			opt.page, opt.only, pausesTitle)
+			opt.page, opt.only, strings.Join(sectionTitles(), " or "))
 	}
 	r := &report{}
 	var measureErr error
@@ -66,7 +67,7 @@ func bench(ctx context.Context, opt options) error {
 		if err := r.read(opt.from); err != nil {
 			return err
 		}
-	} else if measureErr = r.measure(ctx, opt); len(r.Series) == 0 && len(r.Pauses) == 0 {
+	} else if measureErr = r.measure(ctx, opt); len(r.Series) == 0 && len(r.measuredSections()) == 0 {
 		return measureErr
 	}
 	fmt.Print("\n", r.table(), "\n", r.Machine.Busy(), "\n")
@@ -149,11 +150,12 @@ type part struct {
 
 func (b *benchmark) parts() []part {
 	return []part{
-		{"one address, at the heartbeat of the default lease", 0.28, b.faultsAt(baseHeartbeat)},
-		{"one address, at a heartbeat of 50 ms", 0.48, b.faultsAt(fastHeartbeat)},
-		{"idle", 0.64, b.idle},
-		{"many addresses", 0.74, b.takeOvers},
-		{"a routed fabric", 0.86, b.fabric},
+		{"one address, at the heartbeat of the default lease", 0.24, b.faultsAt(baseHeartbeat)},
+		{"one address, at a heartbeat of 50 ms", 0.40, b.faultsAt(fastHeartbeat)},
+		{"idle", 0.56, b.idle},
+		{"many addresses", 0.65, b.takeOvers},
+		{"a routed fabric", 0.75, b.fabric},
+		{connectionsTitle, 0.86, b.connections},
 		{pausesTitle, 1, b.pauses},
 	}
 }

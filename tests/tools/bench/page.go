@@ -12,43 +12,19 @@ import (
 //go:embed page.tmpl
 var pageText string
 
-//go:embed pauses.tmpl
-var pausesText string
-
-// pausesSection returns the page's section about pauses.
-func (r *report) pausesSection() (string, error) {
-	t, err := template.New("pauses").Parse(pausesText)
-	if err != nil {
-		return "", err
-	}
-	var b strings.Builder
-	runs := len(r.pauseTrials(pauseContenders[0].name, disturbances[0].name))
-	err = t.Execute(&b, map[string]any{"Machine": r.Machine, "Table": r.pauseTable(), "Runs": pluralize(runs, "run")})
-	return b.String(), err
-}
-
-// updateSection replaces one section of the page at path.
-func updateSection(path, heading, section string) error {
-	old, err := os.ReadFile(path)
-	if err != nil {
-		return err
-	}
-	page, err := replaceSection(string(old), heading, section)
-	if err != nil {
-		return fmt.Errorf("update %s: %w", path, err)
-	}
-	return os.WriteFile(path, []byte(page), 0o644)
-}
-
 // writePage writes the manual's performance page, and its chart in the same directory. If only
-// pauses were measured, it updates their section and leaves the rest as it is.
+// parts with their own section were measured, it updates those and leaves the rest as it is.
 func (r *report) writePage(path string) error {
-	pauses, err := r.pausesSection()
-	if err != nil {
-		return fmt.Errorf("write %s: %w", path, err)
-	}
 	if len(r.Series) == 0 {
-		return updateSection(path, pausesHeading, pauses)
+		return r.updateSections(path)
+	}
+	rendered := map[string]string{}
+	for _, s := range sections {
+		text, err := s.render(r)
+		if err != nil {
+			return fmt.Errorf("write %s: %w", path, err)
+		}
+		rendered[s.title] = text
 	}
 	t, err := template.New("page").Parse(pageText)
 	if err != nil {
@@ -59,7 +35,7 @@ func (r *report) writePage(path string) error {
 	err = t.Execute(&b, map[string]any{
 		"Machine": r.Machine, "Took": r.Took, "Picture": filepath.Base(chartPath),
 		"Slower": r.slowerTable(), "Faults": r.faultTable(baseHeartbeat), "Sizes": r.sizeTable(), "Idle": r.idleTable(),
-		"Fabric": r.fabricTable(), "Runs": r.runs(), "Summary": r.summary(), "Pauses": pauses,
+		"Fabric": r.fabricTable(), "Runs": r.runs(), "Summary": r.summary(), "Sections": rendered,
 	})
 	if err != nil {
 		return fmt.Errorf("write %s: %w", path, err)

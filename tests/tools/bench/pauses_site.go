@@ -95,8 +95,7 @@ func (s *site) startQuorate(ctx context.Context, b *benchmark, c pauseContender)
 	s.probe = cluster.Probes4[0]
 	s.awaitDrained = func(ctx context.Context) error { return awaitDrained(ctx, cluster) }
 	s.settle = func(ctx context.Context) error { return cluster.WaitHealthy(ctx, settleTimeout) }
-	// Connections are kept only once the nodes have exchanged hellos on the VIP's LAN.
-	return lab.Sleep(ctx, 3*time.Second)
+	return lab.Sleep(ctx, helloPeriod)
 }
 
 func (s *site) startKeepalived(ctx context.Context, b *benchmark, c pauseContender) error {

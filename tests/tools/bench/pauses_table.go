@@ -6,9 +6,6 @@ import (
 	"strings"
 )
 
-// pausesHeading starts the section of the page that can be updated by itself.
-const pausesHeading = "## Pauses, packet loss and memory pressure\n"
-
 // noticeableMS is the shortest downtime that the table of pauses mentions. Shorter gaps between
 // replies occur without any disturbance.
 const noticeableMS = 100
@@ -35,6 +32,11 @@ func (r *report) pauseTable() string {
 		rows = append(rows, row)
 	}
 	return markdownTable(rows)
+}
+
+// pauseRuns returns how many runs each cell of the table of pauses has.
+func (r *report) pauseRuns() string {
+	return pluralize(len(r.pauseTrials(pauseContenders[0].name, disturbances[0].name)), "run")
 }
 
 // pauseCell summarizes trials. The durations are the longest of any trial.
@@ -70,16 +72,4 @@ func pauseCell(trials []pauseTrial) string {
 		parts = append(parts, "two owners for "+formatValue(twoOwners, "ms"))
 	}
 	return strings.Join(parts, "; ")
-}
-
-// replaceSection returns page with the section that starts with heading replaced by section.
-func replaceSection(page, heading, section string) (string, error) {
-	before, rest, ok := strings.Cut(page, "\n"+heading)
-	if !ok {
-		return "", fmt.Errorf("the page has no heading %q", strings.TrimSpace(heading))
-	}
-	if _, after, ok := strings.Cut(rest, "\n## "); ok {
-		section += "\n## " + after
-	}
-	return before + "\n" + section, nil
 }

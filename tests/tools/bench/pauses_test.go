@@ -1,13 +1,6 @@
 package main
 
-import (
-	"os"
-	"path/filepath"
-	"strings"
-	"testing"
-
-	"github.com/quorate/quorate/tests/testutil/must"
-)
+import "testing"
 
 func TestPauseCell(t *testing.T) {
 	calm := pauseTrial{Survived: true, DowntimeMS: 12}
@@ -21,31 +14,6 @@ func TestPauseCell(t *testing.T) {
 		if got := pauseCell(trials); got != want {
 			t.Errorf("pauseCell(%+v) = %q, want %q", trials, got, want)
 		}
-	}
-}
-
-// TestPausesUpdateOnlyTheirSection checks that a report with only pauses leaves the other figures
-// of the manual's page as they are.
-func TestPausesUpdateOnlyTheirSection(t *testing.T) {
-	old := string(must.Get(os.ReadFile("../../../docs/performance.md"))(t))
-	path := filepath.Join(t.TempDir(), "performance.md")
-	must.Do(t, os.WriteFile(path, []byte(old), 0o644))
-	r := &report{
-		Machine: machine{Date: "2001-02-03"},
-		Pauses:  []pauseTrial{{Who: pauseContenders[0].name, What: disturbances[0].name, DowntimeMS: 987}},
-	}
-	must.Do(t, r.writePage(path))
-	updated := string(must.Get(os.ReadFile(path))(t))
-	for _, want := range []string{"**no**; down for 987 ms", "2001-02-03 with 1 run per cell"} {
-		if !strings.Contains(updated, want) {
-			t.Errorf("after writePage with only pauses, the page does not contain %q", want)
-		}
-	}
-	before, rest, _ := strings.Cut(old, pausesHeading)
-	_, after, _ := strings.Cut(rest, "\n## ")
-	if after == "" || !strings.HasPrefix(updated, before+pausesHeading) ||
-		!strings.HasSuffix(updated, ".\n\n## "+after) {
-		t.Errorf("writePage with only pauses changed other sections, want them unchanged; page:\n%s", updated)
 	}
 }
 

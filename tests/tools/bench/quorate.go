@@ -17,6 +17,9 @@ const (
 	faultDuration     = time.Second
 	stablePeriod      = time.Second // a contender has recovered after this long with one owner
 	settleTimeout     = time.Minute // maximum time for recovery
+	// helloPeriod is how long a new cluster is given to exchange hellos on the VIP's LAN. It keeps
+	// no connections before that.
+	helloPeriod = 3 * time.Second
 )
 
 // An outcome is the probes' measurement of one fault.
@@ -60,17 +63,19 @@ type quorate struct {
 // startQuorate forms a cluster with a lease of three heartbeats, because a VRRP backup waits for
 // three missed adverts.
 func (b *benchmark) startQuorate(ctx context.Context, heartbeat time.Duration, groups string) (*quorate, error) {
+	return b.startCluster(ctx, lab.ClusterOptions{Lease: (3 * heartbeat).Round(time.Millisecond), ExtraGroups: groups})
+}
+
+// startCluster forms a cluster of the benchmarked binary in a new lab, and starts the fine probe.
+func (b *benchmark) startCluster(ctx context.Context, opt lab.ClusterOptions) (*quorate, error) {
 	l, err := b.newLab()
 	if err != nil {
 		return nil, err
 	}
-	c, err := lab.StartCluster(ctx, l, lab.ClusterOptions{
-		Binary:       b.binary,
-		Lease:        (3 * heartbeat).Round(time.Millisecond),
-		Nice:         lab.PackagedNice,
-		StablePeriod: stablePeriod,
-		ExtraGroups:  groups,
-	})
+	opt.Binary = b.binary
+	opt.Nice = lab.PackagedNice
+	opt.StablePeriod = stablePeriod
+	c, err := lab.StartCluster(ctx, l, opt)
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("start quorate: %w", err), l.Close())
 	}

@@ -34,6 +34,7 @@ type report struct {
 	Took    string       `json:"took"`
 	Series  []Series     `json:"series"`
 	Pauses  []pauseTrial `json:"pauses,omitempty"`
+	Moves   []moveTrial  `json:"moves,omitempty"`
 }
 
 // A Series holds repeated measurements of one metric for one contender.
@@ -100,6 +101,12 @@ func (r *report) splitBrainError() error {
 		if (t.Who == nameQuorate || t.Who == nameKeepConnections) && t.TwoOwnersMS > 0 {
 			errs = append(errs, fmt.Errorf("%s, %s: two owners for %s",
 				t.Who, t.What, formatValue(t.TwoOwnersMS, "ms")))
+		}
+	}
+	for _, t := range r.Moves {
+		if t.TwoOwnersMS > 0 {
+			errs = append(errs, fmt.Errorf("move with %s: two owners for %s",
+				t.moveScenario, formatValue(t.TwoOwnersMS, "ms")))
 		}
 	}
 	return errors.Join(errs...)

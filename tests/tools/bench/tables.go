@@ -104,12 +104,16 @@ func (r *report) cell(s *Series) string {
 
 // table returns all result tables, for the terminal.
 func (r *report) table() string {
+	var sectionTables []string
+	for _, s := range r.measuredSections() {
+		sectionTables = append(sectionTables, s.table(r))
+	}
 	if len(r.Series) == 0 {
-		return r.pauseTable()
+		return strings.Join(sectionTables, "\n")
 	}
 	return "At the default lease:\n" + r.faultTable(baseHeartbeat) +
 		"\nAt a heartbeat of 50 ms:\n" + r.faultTable(fastHeartbeat) +
-		"\n" + r.pauseTable() + "\n" + r.sizeTable() + "\n" + r.idleTable() + "\n" + r.fabricTable()
+		"\n" + strings.Join(sectionTables, "\n") + "\n" + r.sizeTable() + "\n" + r.idleTable() + "\n" + r.fabricTable()
 }
 
 // sizeTable returns the failover times with many VIPs.

@@ -1,0 +1,93 @@
+package main
+
+import (
+	_ "embed"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"text/template"
+)
+
+var (
+	//go:embed pauses.tmpl
+	pausesText string
+	//go:embed connections.tmpl
+	connectionsText string
+)
+
+// A section is a section of the page that one part of the benchmark measures. It states its own
+// date and machine, so it can be updated without the rest of the page.
+type section struct {
+	title string               // of the part
+	text  string               // the template, whose first line is the heading
+	table func(*report) string // returns "" if the part was not measured
+	runs  func(*report) string
+}
+
+var sections = []section{
+	{connectionsTitle, connectionsText, (*report).moveTable, (*report).moveRuns},
+	{pausesTitle, pausesText, (*report).pauseTable, (*report).pauseRuns},
+}
+
+// sectionTitles returns the values of -only that can be combined with -page.
+func sectionTitles() []string {
+	var titles []string
+	for _, s := range sections {
+		titles = append(titles, s.title)
+	}
+	return titles
+}
+
+// measuredSections returns the sections for which the report has results.
+func (r *report) measuredSections() []section {
+	return slices.DeleteFunc(slices.Clone(sections), func(s section) bool { return s.table(r) == "" })
+}
+
+// heading returns the section's first line, including the newline.
+func (s section) heading() string {
+	line, _, _ := strings.Cut(s.text, "\n")
+	return line + "\n"
+}
+
+// render returns the section's Markdown with the results in r.
+func (s section) render(r *report) (string, error) {
+	t, err := template.New(s.title).Parse(s.text)
+	if err != nil {
+		return "", err
+	}
+	var b strings.Builder
+	err = t.Execute(&b, map[string]any{"Machine": r.Machine, "Table": s.table(r), "Runs": s.runs(r)})
+	return b.String(), err
+}
+
+// updateSections replaces the measured sections of the page at path, and leaves the rest as it is.
+func (r *report) updateSections(path string) error {
+	old, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	page := string(old)
+	for _, s := range r.measuredSections() {
+		text, err := s.render(r)
+		if err != nil {
+			return fmt.Errorf("update %s: %w", path, err)
+		}
+		if page, err = replaceSection(page, s.heading(), text); err != nil {
+			return fmt.Errorf("update %s: %w", path, err)
+		}
+	}
+	return os.WriteFile(path, []byte(page), 0o644)
+}
+
+// replaceSection returns page with the section that starts with heading replaced by section.
+func replaceSection(page, heading, section string) (string, error) {
+	before, rest, ok := strings.Cut(page, "\n"+heading)
+	if !ok {
+		return "", fmt.Errorf("the page has no heading %q", strings.TrimSpace(heading))
+	}
+	if _, after, ok := strings.Cut(rest, "\n## "); ok {
+		section += "\n## " + after
+	}
+	return before + "\n" + section, nil
+}

@@ -1,0 +1,62 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/quorate/quorate/tests/testutil/must"
+)
+
+// TestWritePage_oneSection checks that a report with the results of one section leaves the other
+// figures of the manual's page as they are, and that the complete page includes the section.
+func TestWritePage_oneSection(t *testing.T) {
+	tests := map[string]struct {
+		results report
+		want    string
+	}{
+		pausesTitle: {
+			report{Pauses: []pauseTrial{{Who: pauseContenders[0].name, What: disturbances[0].name, DowntimeMS: 987}}},
+			"**no**; down for 987 ms",
+		},
+		connectionsTitle: {
+			report{Moves: []moveTrial{{moveScenario: moveScenarios[0], DowntimeMS: 987}}},
+			"987 ms (987 ms to 987 ms)",
+		},
+	}
+	old := string(must.Get(os.ReadFile("../../../docs/performance.md"))(t))
+	for _, s := range sections {
+		t.Run(s.title, func(t *testing.T) {
+			tt := tests[s.title]
+			r := &tt.results
+			r.Machine.Date = "2001-02-03"
+			updated := writePageOver(t, r, old)
+			for _, want := range []string{tt.want, "2001-02-03 with 1 run per"} {
+				if !strings.Contains(updated, want) {
+					t.Errorf("after writePage with only this section, the page does not contain %q", want)
+				}
+			}
+			before, rest, _ := strings.Cut(old, s.heading())
+			_, after, _ := strings.Cut(rest, "\n## ")
+			if after == "" || !strings.HasPrefix(updated, before+s.heading()) ||
+				!strings.HasSuffix(updated, ".\n\n## "+after) {
+				t.Errorf("writePage with only this section changed others, want them unchanged; page:\n%s", updated)
+			}
+
+			r.add(Series{Who: nameQuorate, What: "move", HeartbeatMS: millis(baseHeartbeat), Size: 1}, 8)
+			if complete := writePageOver(t, r, ""); !strings.Contains(complete, tt.want) {
+				t.Errorf("after writePage with other results too, the page does not contain %q", tt.want)
+			}
+		})
+	}
+}
+
+// writePageOver returns what writePage makes of a page with the content old.
+func writePageOver(t *testing.T, r *report, old string) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "performance.md")
+	must.Do(t, os.WriteFile(path, []byte(old), 0o644))
+	must.Do(t, r.writePage(path))
+	return string(must.Get(os.ReadFile(path))(t))
+}
