@@ -110,6 +110,9 @@ func (h Host) Reconcile(
 		out.NetworksChanged = h.updateNetworks(v)
 	}
 	h.egress.finishReconcile(out)
+	if h.offloads != nil {
+		out.CoalescingNICs = h.offloads.Poll(clock.Now(), h.doc().Groups)
+	}
 	return out
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/internal/host/offload"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/vipctl"
 	"github.com/quorate/quorate/vipctl/kernel"
@@ -31,13 +32,33 @@ type InterfaceUse struct {
 }
 
 // AddInterfaces sets f.Interfaces to the interfaces that the groups in doc use on this host,
-// including their queueing delays.
+// including their queueing delays and receive offloads.
 func AddInterfaces(f *doctor.Facts, doc fsm.Document, k *kernel.Kernel) {
 	delays, err := traffic.QueueDelays(k)
 	if err != nil {
 		f.Skipped = append(f.Skipped, doctor.SkippedCheck{ID: "queue", Reason: err.Error()})
 	}
 	f.Interfaces = DescribeInterfaces(InterfaceUses(doc, NewInterfaceResolver(k)), delays)
+	addCoalescingNICs(f, k, offload.CoalescingNICs)
+}
+
+// addCoalescingNICs sets CoalescingNICs, from the result of find, for those of f.Interfaces that
+// carry a group with keep_connections.
+func addCoalescingNICs(f *doctor.Facts, k *kernel.Kernel, find func(*kernel.Kernel) (map[string][]string, error)) {
+	if !slices.ContainsFunc(f.Interfaces, func(d doctor.Interface) bool { return d.KeepsConnections }) {
+		return
+	}
+	byLink, err := find(k)
+	if err != nil {
+		f.Skipped = append(f.Skipped, doctor.SkippedCheck{ID: "keep-connections", Reason: err.Error()})
+		return
+	}
+	for i, d := range f.Interfaces {
+		// The configuration may use an alternative name of the interface.
+		if link, err := k.Link(d.Name); err == nil && d.KeepsConnections {
+			f.Interfaces[i].CoalescingNICs = byLink[link.Name]
+		}
+	}
 }
 
 // DescribeInterfaces reads the link state and sysctls of the given interfaces. delays holds the

@@ -280,16 +280,7 @@ func (e hostEvaluator) checkInterface(d doctor.Interface) {
 		e.addBlockingSetting("return-path", d.Misrouted, "%s instead of being sent on %s, which affects %s",
 			d.ReturnPath, d.Name, humanize.JoinTruncated(d.Misrouted))
 	}
-	if d.KeepsConnections && e.Host.Fence.CannotRelay {
-		e.addHostFinding(Warning, "keep-connections",
-			"this kernel cannot relay connections, so they are reset when a group moves to %s on this node",
-			d.Name)
-	}
-	if d.DefaultRouteVia != "" {
-		e.addHostFinding(Note, "keep-connections",
-			"the default route uses %s instead of %s, so connections of remote clients are reset when a group leaves this node",
-			d.DefaultRouteVia, d.Name)
-	}
+	e.checkRelay(d)
 	if e.Host.Fence.Mode != "" && d.QueueDelayMS > allowedQueueDelayMS {
 		e.addHostFinding(Warning, "queue", "%s can delay frames for %s", d.Queue, humanize.FixedMillis(d.QueueDelayMS))
 	}
@@ -299,6 +290,25 @@ func (e hostEvaluator) checkInterface(d doctor.Interface) {
 	}
 	if v6 != nil && d.Sysctls["disable_ipv6"] != 0 {
 		e.addBlockingSetting("ipv6-disabled", v6, "IPv6 is disabled on %s, which needs it for IPv6 VIPs", d.Name)
+	}
+}
+
+// checkRelay checks whether connections through a VIP interface can be kept when a group moves.
+func (e hostEvaluator) checkRelay(d doctor.Interface) {
+	if d.KeepsConnections && e.Host.Fence.CannotRelay {
+		e.addHostFinding(Warning, "keep-connections",
+			"this kernel cannot relay connections, so they are reset when a group moves to %s on this node",
+			d.Name)
+	}
+	for _, nic := range d.CoalescingNICs {
+		e.addHostFinding(Warning, "keep-connections",
+			"large receive offload on %s prevents relaying connections, so they are reset when a group moves to "+
+				"this node; run `ethtool -K %[1]s lro off`", nic)
+	}
+	if d.DefaultRouteVia != "" {
+		e.addHostFinding(Note, "keep-connections",
+			"the default route uses %s instead of %s, so connections of remote clients are reset when a group leaves this node",
+			d.DefaultRouteVia, d.Name)
 	}
 }
 
