@@ -14,7 +14,7 @@ const (
 	// connectionsTitle selects this part with -only.
 	connectionsTitle = "connections"
 	// connectionsBudget is the time after which no further round of moves should end.
-	connectionsBudget = 3 * time.Minute
+	connectionsBudget = 4 * time.Minute
 	// keepConnectionsKey is the group setting under which a move keeps the connections.
 	keepConnectionsKey = "keep_connections: 10m"
 	// exchangeTimeout is how long a kept connection may take to deliver a byte in each direction.

@@ -150,11 +150,11 @@ type part struct {
 
 func (b *benchmark) parts() []part {
 	return []part{
-		{"one address, at the heartbeat of the default lease", 0.24, b.faultsAt(baseHeartbeat)},
-		{"one address, at a heartbeat of 50 ms", 0.40, b.faultsAt(fastHeartbeat)},
-		{"idle", 0.56, b.idle},
-		{"many addresses", 0.65, b.takeOvers},
-		{"a routed fabric", 0.75, b.fabric},
+		{"one address, at the heartbeat of the default lease", 0.23, b.faultsAt(baseHeartbeat)},
+		{"one address, at a heartbeat of 50 ms", 0.38, b.faultsAt(fastHeartbeat)},
+		{"idle", 0.54, b.idle},
+		{"many addresses", 0.63, b.takeOvers},
+		{"a routed fabric", 0.73, b.fabric},
 		{connectionsTitle, 0.86, b.connections},
 		{pausesTitle, 1, b.pauses},
 	}
