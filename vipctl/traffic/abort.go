@@ -1,6 +1,7 @@
 package traffic
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -77,18 +78,51 @@ type aborter struct {
 	encapsulate func(vip netip.Addr, packet []byte) []byte
 }
 
+// probeFor returns an empty segment that is almost certainly outside the peer's window. The peer
+// responds with an ACK if it has the connection.
+func probeFor(c Conn) tcpsegment.Header {
+	return tcpsegment.Header{From: c.Own, To: c.Peer, Seq: rand.Uint32(), Ack: rand.Uint32(), Flags: tcpsegment.ACK}
+}
+
+// provokeResets resets peers whose sockets this host cannot destroy, such as containers. The host
+// must serve the VIPs and lack the connections. Its kernel then answers the peer's response to a
+// probe with a RST.
+func provokeResets(k *kernel.Kernel, conns []Conn) error {
+	if len(conns) == 0 {
+		return nil
+	}
+	return k.InNamespace(func() error {
+		var firstErr error
+		for _, c := range conns {
+			firstErr = cmp.Or(firstErr, sendIPPacket(c.Peer.Addr(), probeFor(c).Packet()))
+		}
+		return firstErr
+	})
+}
+
+// sendIPPacket routes a complete IP packet to dst. It fails only if it cannot open a raw socket,
+// because the destination may have disappeared, or a firewall may drop the packet.
+func sendIPPacket(dst netip.Addr, packet []byte) error {
+	family := unix.AF_INET6
+	var to unix.Sockaddr = &unix.SockaddrInet6{Addr: dst.As16()}
+	if dst.Is4() {
+		family = unix.AF_INET
+		to = &unix.SockaddrInet4{Addr: dst.As4()}
+	}
+	fd, err := unix.Socket(family, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, unix.IPPROTO_RAW)
+	if err != nil {
+		return fmt.Errorf("reset the connection of %s: open a raw socket: %w", dst, err)
+	}
+	_ = unix.Sendto(fd, packet, 0, to)
+	return unix.Close(fd)
+}
+
 // runRound probes the pending connections and handles replies until the deadline.
 func (a *aborter) runRound(deadline time.Time) error {
 	for batch := range slices.Chunk(slices.Collect(maps.Keys(a.pending)), abortBatch) {
 		probes := make([]tcpsegment.Header, len(batch))
 		for i, c := range batch {
-			probes[i] = tcpsegment.Header{
-				From:  c.Own,
-				To:    c.Peer,
-				Seq:   rand.Uint32(),
-				Ack:   rand.Uint32(),
-				Flags: tcpsegment.ACK,
-			}
+			probes[i] = probeFor(c)
 		}
 		if err := a.send(probes...); err != nil {
 			return err

@@ -1,8 +1,6 @@
 package traffic
 
 import (
-	"errors"
-	"maps"
 	"net/netip"
 	"slices"
 	"time"
@@ -18,6 +16,9 @@ import (
 // A Conn is a TCP connection between a VIP and another host, as that host sees it.
 type Conn struct{ Own, Peer netip.AddrPort }
 
+// reversed returns the connection as its other end sees it.
+func (c Conn) reversed() Conn { return Conn{Own: c.Peer, Peer: c.Own} }
+
 // Connections calls fn for every TCP connection between one of addrs and another host, including
 // NAT connections. It has the side effects of SweepSockets. isUplink reports whether an interface
 // index leads to other hosts.
@@ -31,64 +32,68 @@ func Connections(
 	return NATConnections(k, addrs, isUplink, report)
 }
 
+// sweepTimeout is the time limit for work that visits every connection, and that no move waits for.
+const sweepTimeout = 10 * time.Second
+
 // SweepSockets calls keep for every TCP socket that connects one of addrs with another host, and
 // resets the socket if keep returns false. It also resets the sockets that cannot outlive a move:
 // those that are still connecting, and those whose peer is a local program or container. isUplink
 // reports whether an interface index leads to other hosts.
 func SweepSockets(k *kernel.Kernel, addrs []netip.Addr, isUplink func(device int) bool, keep func(Conn) bool) error {
+	return SweepSocketsWithin(k, addrs, sweepTimeout, isUplink, keep)
+}
+
+// SweepSocketsWithin is like SweepSockets, with the given time limit, which includes the calls of
+// keep. If it has not visited every socket by then, the error wraps rtnetlink.ErrTooSlow.
+func SweepSocketsWithin(
+	k *kernel.Kernel, addrs []netip.Addr, limit time.Duration, isUplink func(device int) bool, keep func(Conn) bool,
+) error {
 	linksByAddr, err := resolveZones(k, addrs)
 	if err != nil || len(addrs) == 0 {
 		return err
 	}
 	isExternal := routedVia(k, isUplink)
-	deadline := time.Now().Add(resetTimeout)
 	isRemote := func(peer netip.Addr) bool {
 		_, isVIP := linksByAddr[peer]
 		return !isVIP && (peer.IsLinkLocalUnicast() || isExternal(peer))
 	}
-	_, err = withNetlinkConn(k, unix.NETLINK_INET_DIAG, func(c *rtnetlink.Conn) (_ int, err error) {
-		localEnds := map[Conn]bool{}
-		for _, family := range []byte{unix.AF_INET, unix.AF_INET6} {
-			found, listErr := listSockets(c, tcpConnections, family, linksByAddr, deadline)
-			var unwanted []socket
-			for _, s := range found {
-				conn := s.id.conn(family)
-				isLocal := !isRemote(conn.Peer.Addr())
-				if isLocal {
-					localEnds[Conn{Own: conn.Peer, Peer: conn.Own}] = true
-				}
-				if s.state == unix.BPF_TCP_SYN_SENT || isLocal || !keep(conn) {
-					unwanted = append(unwanted, s)
-				}
-			}
-			// Ignore errors: sockets that survive are reset later, along with the VIP's other
-			// connections.
-			_, _ = destroySockets(c, tcpConnections, family, unwanted, deadline)
-			err = errors.Join(err, listErr)
+	deadline := time.Now().Add(limit)
+	var unwanted []socket
+	localEnds := map[Conn]bool{}
+	// Leave half of the time for the resets.
+	err = forEachSocket(k, tcpConnections, linksByAddr, deadline.Add(-limit/2), func(s socket) {
+		conn := s.conn()
+		isLocal := !isRemote(conn.Peer.Addr())
+		if isLocal {
+			localEnds[conn.reversed()] = true
 		}
-		destroyConns(c, localEnds, deadline)
-		return 0, err
+		if s.state == unix.BPF_TCP_SYN_SENT || isLocal || !keep(conn) {
+			unwanted = append(unwanted, s)
+		}
 	})
+	// Ignore errors: sockets that survive are reset later, along with the VIP's other connections.
+	_, _ = destroySockets(k, tcpConnections, unwanted, deadline)
+	destroyConns(k, localEnds, deadline)
 	return err
 }
 
 // destroyConns resets the sockets of this host that have the given ends. It is for the local
 // clients of a VIP, which miss the RST of the other end if the VIP is being moved at that moment.
 // Such a client would hang, because the new owner withholds its resets.
-func destroyConns(c *rtnetlink.Conn, conns map[Conn]bool, deadline time.Time) {
+func destroyConns(k *kernel.Kernel, conns map[Conn]bool, deadline time.Time) {
 	if len(conns) == 0 {
 		return
 	}
-	addrs := map[netip.Addr][]int{}
+	peers := map[netip.Addr][]int{}
 	for conn := range conns {
-		addrs[conn.Own.Addr()] = nil
+		peers[conn.Peer.Addr()] = nil
 	}
-	for _, family := range []byte{unix.AF_INET, unix.AF_INET6} {
-		// The sockets are listed first, because a request without a cookie could hit a listener.
-		found, _ := listSockets(c, tcpConnections, family, addrs, deadline) // best effort, like the RST
-		found = slices.DeleteFunc(found, func(s socket) bool { return !conns[s.id.conn(family)] })
-		_, _ = destroySockets(c, tcpConnections, family, found, deadline)
-	}
+	clients := tcpConnections
+	clients.byPeer = true
+	// The sockets are listed first, because a request without a cookie could hit a listener.
+	found, _ := listSockets(k, clients, peers, deadline) // best effort, like the RST
+	found = slices.DeleteFunc(found, func(s socket) bool { return !conns[s.conn()] })
+	_, _ = destroySockets(k, clients, found, deadline)
 }
 
 // NATConnections calls fn for every open TCP connection between one of addrs and another host that
@@ -118,11 +123,7 @@ func NATConnections(k *kernel.Kernel, addrs []netip.Addr, isUplink func(device i
 
 // conntrackAttr returns a nested attribute of a conntrack entry, or nil.
 func conntrackAttr(entry []byte, path ...uint16) []byte {
-	attr := entry[nl.SizeofNfgenmsg:]
-	for _, kind := range path {
-		attr = maps.Collect(rtnetlink.Attributes(attr))[kind]
-	}
-	return attr
+	return nestedAttr(entry[nl.SizeofNfgenmsg:], path...)
 }
 
 // incomingConn returns the connection for the direction of a conntrack entry in which the peer

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
 // TestSweepResetsLocalClients checks that a program on this host learns that its connection to a
@@ -37,5 +38,27 @@ func TestSweepResetsLocalClients(t *testing.T) {
 	}
 	if !remote.alive(t) || !unrelated.alive(t) {
 		t.Error("an unrelated connection was reset by SweepSockets, want the remote client and the non-VIP connection kept")
+	}
+}
+
+// TestSweepIsBounded checks that the time limit also ends the calls of keep, which look up routes.
+func TestSweepIsBounded(t *testing.T) {
+	k, host, neighbour := newLAN(t)
+	addHostAddrs(t, host, "1")
+	addHostAddrs(t, neighbour, "9")
+	addVIPs(t, k, vip4)
+	l := listen(t, host, "[::]:0")
+	const many = 450 // more than one netlink datagram describes
+	for range many {
+		dial(t, neighbour, l, vip4.Addr())
+	}
+	visited := 0
+	err := SweepSocketsWithin(k, []netip.Addr{vip4.Addr()}, 0, lanOnly(t, k), func(Conn) bool {
+		visited++
+		return true
+	})
+	if !errors.Is(err, rtnetlink.ErrTooSlow) || visited == 0 || visited == many {
+		t.Errorf("SweepSocketsWithin(%d connections, no time) visited %d and returned %v; want some, and ErrTooSlow",
+			many, visited, err)
 	}
 }

@@ -1,10 +1,12 @@
 package traffic
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"net/netip"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/vishvananda/netlink"
@@ -18,7 +20,12 @@ import (
 
 // udpConnections selects connected UDP sockets. Unconnected sockets cannot be terminated: their
 // program gets a single error and can keep sending.
-var udpConnections = socketKind{unix.IPPROTO_UDP, 1 << unix.BPF_TCP_ESTABLISHED, "UDP", "CONFIG_INET_UDP_DIAG"}
+var udpConnections = socketKind{
+	protocol: unix.IPPROTO_UDP,
+	states:   1 << unix.BPF_TCP_ESTABLISHED,
+	name:     "UDP",
+	kconfig:  "CONFIG_INET_UDP_DIAG",
+}
 
 // EndConnections terminates everything that could keep sending from one of addrs after the address
 // has left this host: TCP connections, connected UDP sockets, and connections that this host NATs
@@ -33,7 +40,7 @@ var udpConnections = socketKind{unix.IPPROTO_UDP, 1 << unix.BPF_TCP_ESTABLISHED,
 // The error wraps errors.ErrUnsupported if the kernel lacks support.
 func EndConnections(k *kernel.Kernel, addrs []netip.Addr, isUplink func(device int) bool) (int, error) {
 	tcp, tcpErr := ResetConnections(k, addrs)
-	udp, udpErr := closeSockets(k, udpConnections, addrs)
+	udp, udpErr := closeSockets(k, udpConnections, addrs, resetTimeout)
 	wanted := slicesx.Set(addrs)
 	isExternal := routedVia(k, isUplink)
 	translated, err := flushConntrack(k, addrs, func(f flow) bool {
@@ -119,21 +126,42 @@ const conntrackCountFile = "/proc/sys/net/netfilter/nf_conntrack_count"
 // flushConntrack deletes the conntrack entries that match, and returns their number. The host's
 // firewall rules then treat the next packet of each as a new connection. A container's packets thus
 // get a different source address, unless a NAT rule applies again.
-func flushConntrack(k *kernel.Kernel, addrs []netip.Addr, match func(flow) bool) (n int, err error) {
-	if len(addrs) == 0 || !hasConntrackEntries(k) {
+func flushConntrack(k *kernel.Kernel, addrs []netip.Addr, match func(flow) bool) (int, error) {
+	if len(addrs) == 0 {
 		return 0, nil
 	}
-	n, err = withNetlinkConn(k, unix.NETLINK_NETFILTER, func(c *rtnetlink.Conn) (int, error) {
-		return deleteFlows(c, match, time.Now().Add(conntrackTimeout))
+	entries, listErr := listConntrack(k, match)
+	n, err := deleteConntrack(k, entries)
+	return n, errors.Join(listErr, err)
+}
+
+// A conntrackEntry is a flow together with the netlink message that describes it.
+type conntrackEntry struct {
+	flow
+	message []byte
+}
+
+// listConntrack returns the conntrack entries that match. After an error it returns those that it
+// has found.
+func listConntrack(k *kernel.Kernel, match func(flow) bool) (found []conntrackEntry, err error) {
+	if !hasConntrackEntries(k) {
+		return nil, nil
+	}
+	_, err = withNetlinkConn(k, unix.NETLINK_NETFILTER, func(c *rtnetlink.Conn) (int, error) {
+		return 0, forEachFlow(c, time.Now().Add(conntrackTimeout), func(f flow, message []byte) {
+			if match(f) {
+				found = append(found, conntrackEntry{f, slices.Clone(message)})
+			}
+		})
 	})
 	switch {
 	case errors.Is(err, rtnetlink.ErrTooSlow):
-		return n, fmt.Errorf("flush tracked connections: reading the conntrack table (%s) timed out after %s; the "+
+		return found, fmt.Errorf("flush tracked connections: reading the conntrack table (%s) timed out after %s; the "+
 			"remaining entries expire when idle", conntrackCountFile, conntrackTimeout)
 	case err != nil:
-		return n, fmt.Errorf("flush tracked connections (%d done): %w", n, err)
+		return found, fmt.Errorf("list tracked connections: %w", err)
 	}
-	return n, nil
+	return found, nil
 }
 
 // routedVia returns a function that reports whether an address is routed through a matching
@@ -151,14 +179,15 @@ func routedVia(k *kernel.Kernel, match func(int) bool) func(netip.Addr) bool {
 	}
 }
 
-func deleteFlows(c *rtnetlink.Conn, match func(flow) bool, deadline time.Time) (n int, err error) {
+// deleteConntrack deletes the entries, and returns how many of them still existed.
+func deleteConntrack(k *kernel.Kernel, entries []conntrackEntry) (int, error) {
+	if len(entries) == 0 {
+		return 0, nil
+	}
 	var b rtnetlink.Batch
-	err = forEachFlow(c, deadline, func(f flow, entry []byte) {
-		if !match(f) {
-			return
-		}
-		b.Add(conntrackSubsystem|nl.IPCTNL_MSG_CT_DELETE, 0, entry[:nl.SizeofNfgenmsg])
-		for kind, value := range rtnetlink.Attributes(entry[nl.SizeofNfgenmsg:]) {
+	for _, e := range entries {
+		b.Add(conntrackSubsystem|nl.IPCTNL_MSG_CT_DELETE, 0, e.message[:nl.SizeofNfgenmsg])
+		for kind, value := range rtnetlink.Attributes(e.message[nl.SizeofNfgenmsg:]) {
 			switch kind {
 			case nl.CTA_TUPLE_ORIG, nl.CTA_ZONE, nl.CTA_ID:
 				// Include the entry's ID, so that a newer connection with the same ports is not
@@ -166,19 +195,22 @@ func deleteFlows(c *rtnetlink.Conn, match func(flow) bool, deadline time.Time) (
 				b.Attr(kind, value)
 			}
 		}
-	})
-	if err != nil || b.Len() == 0 {
-		return 0, err
 	}
-	for _, deleteErr := range c.Run(&b, false) {
-		switch {
-		case deleteErr == nil:
-			n++
-		case !errors.Is(deleteErr, unix.ENOENT): // ENOENT means that the entry has already expired.
-			err = deleteErr
+	n, err := withNetlinkConn(k, unix.NETLINK_NETFILTER, func(c *rtnetlink.Conn) (n int, err error) {
+		for _, deleteErr := range c.Run(&b, false) {
+			switch {
+			case deleteErr == nil:
+				n++
+			case !errors.Is(deleteErr, unix.ENOENT): // ENOENT means that the entry has already expired.
+				err = deleteErr
+			}
 		}
+		return n, err
+	})
+	if err != nil {
+		return n, fmt.Errorf("flush tracked connections (%d done): %w", n, err)
 	}
-	return n, err
+	return n, nil
 }
 
 func forEachFlow(c *rtnetlink.Conn, deadline time.Time, fn func(f flow, entry []byte)) error {
@@ -192,17 +224,39 @@ func forEachFlow(c *rtnetlink.Conn, deadline time.Time, fn func(f flow, entry []
 
 const conntrackSubsystem = unix.NFNL_SUBSYS_CTNETLINK << 8
 
-// A flow is a conntrack entry: the addresses of the original and reply directions. Without NAT,
-// each is the reverse of the other.
-type flow struct{ orig, reply addrPair }
+// A flow is a conntrack entry.
+type flow struct {
+	// The addresses of the original and reply directions. Without NAT, each is the reverse of the
+	// other.
+	orig, reply addrPair
+	status      uint32
+	isTCP       bool
+}
+
+// Bits of flow.status, from include/uapi/linux/netfilter/nf_conntrack_common.h.
+const (
+	statusSeenReply = 1 << 1
+	statusSourceNAT = 1 << 4
+	statusDestNAT   = 1 << 5
+)
+
+// hasDestNAT and hasSourceNAT report whether NAT changes an address or port of the flow. IPVS
+// rewrites the addresses without setting the status bits.
+func (f flow) hasDestNAT() bool   { return f.status&statusDestNAT != 0 || f.reply.src != f.orig.dst }
+func (f flow) hasSourceNAT() bool { return f.status&statusSourceNAT != 0 || f.reply.dst != f.orig.src }
 
 func parseFlow(entry []byte) (f flow) {
 	for kind, value := range rtnetlink.Attributes(entry[nl.SizeofNfgenmsg:]) {
 		switch kind {
 		case nl.CTA_TUPLE_ORIG:
 			f.orig = parseTuple(value)
+			f.isTCP = isTCPTuple(value)
 		case nl.CTA_TUPLE_REPLY:
 			f.reply = parseTuple(value)
+		case nl.CTA_STATUS:
+			if len(value) == 4 {
+				f.status = binary.BigEndian.Uint32(value)
+			}
 		}
 	}
 	return f
@@ -240,4 +294,22 @@ func parseTuple(tuple []byte) (e addrPair) {
 		}
 	}
 	return e
+}
+
+func isTCPTuple(tuple []byte) bool {
+	number := nestedAttr(tuple, nl.CTA_TUPLE_PROTO, nl.CTA_PROTO_NUM)
+	return len(number) == 1 && number[0] == unix.IPPROTO_TCP
+}
+
+// nestedAttr returns the netlink attribute at the given path, or nil.
+func nestedAttr(attrs []byte, path ...uint16) []byte {
+	if len(path) == 0 {
+		return attrs
+	}
+	for kind, value := range rtnetlink.Attributes(attrs) {
+		if kind == path[0] {
+			return nestedAttr(value, path[1:]...)
+		}
+	}
+	return nil
 }

@@ -1,9 +1,10 @@
 // Package traffic handles the traffic that a host could still send from a virtual IP address (VIP)
-// after the VIP has moved away.
+// after the VIP has moved away, and the connection state that a move makes stale.
 //
 // [ResetConnections] and [EndConnections] terminate the VIP's connections, and
-// [DeleteStaleConntrack] deletes stale connection tracking entries. [QueueDelays] computes how long
-// frames can remain in egress queues, and [WaitForQueuedFrames] waits until they have left.
+// [DeleteStaleConntrack] deletes stale connection tracking entries. [EndStaleConnections] cleans up
+// on the new owner. [QueueDelays] computes how long frames can remain in egress queues, and
+// [WaitForQueuedFrames] waits until they have left.
 package traffic
 
 import (

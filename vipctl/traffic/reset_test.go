@@ -116,35 +116,29 @@ func TestResetConnections(t *testing.T) {
 	}
 }
 
-// TestResetIsBounded checks that running out of time is reported as an error if there are many
-// connections, and that a few connections are reset however late the process is scheduled.
+// TestResetIsBounded checks that a call whose time has run out resets one batch of connections,
+// and reports an error if more remain.
 func TestResetIsBounded(t *testing.T) {
-	_, host, neighbour := newLAN(t)
+	k, host, neighbour := newLAN(t)
 	addHostAddrs(t, host, "1")
 	addHostAddrs(t, neighbour, "9")
 	l := listen(t, host, "[::]:0")
-	addr := ip("192.0.2.1")
-	resetLate := func() (int, error) {
-		var s *rtnetlink.Conn
-		host.Run(t, func() (err error) {
-			s, err = rtnetlink.Open(unix.NETLINK_INET_DIAG)
-			return err
-		})
-		defer s.Close()
-		return destroyMatching(s, tcpConnections, map[netip.Addr][]int{addr: nil}, time.Now().Add(-time.Second))
+	addrs := []netip.Addr{ip("192.0.2.1")}
+	c := dial(t, neighbour, l, addrs[0])
+	if n, err := ResetConnectionsWithin(k, addrs, 0); err != nil || n != 1 || c.alive(t) {
+		t.Errorf("ResetConnectionsWithin(1 connection, no time) = %d, %v; want it reset", n, err)
 	}
-	c := dial(t, neighbour, l, addr)
-	if n, err := resetLate(); err != nil || n != 1 || c.alive(t) {
-		t.Errorf("destroyMatching(1 connection, past the deadline) = %d, %v; want it reset", n, err)
+	const many = 3 * destroyBatchSize
+	for range many {
+		dial(t, neighbour, l, addrs[0])
 	}
-	for range 129 {
-		c = dial(t, neighbour, l, addr)
+	if n, err := ResetConnectionsWithin(k, addrs, 0); !errors.Is(err, rtnetlink.ErrTooSlow) || n != destroyBatchSize {
+		t.Errorf("ResetConnectionsWithin(%d connections, no time) = %d, %v; want %d and ErrTooSlow",
+			many, n, err, destroyBatchSize)
 	}
-	if n, err := resetLate(); !errors.Is(err, errTooSlow) || n != 0 {
-		t.Errorf("destroyMatching(129 connections, past the deadline) = %d, %v; want 0 and errTooSlow", n, err)
-	}
-	if !c.alive(t) {
-		t.Error("a connection was reset although destroyMatching timed out, want it alive")
+	if n, err := ResetConnectionsWithin(k, addrs, time.Hour); err != nil || n != many-destroyBatchSize {
+		t.Errorf("ResetConnectionsWithin(the remaining connections, 1h) = %d, %v; want %d and no error",
+			n, err, many-destroyBatchSize)
 	}
 }
 
