@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net/netip"
 	"reflect"
 	"testing"
 
@@ -17,7 +18,8 @@ import (
 // TestSameBehaviorAsRelease runs the current programs and those of release 9e9ceb67 on the same
 // generated frames and map contents. They must return the same verdicts, and change frames and maps
 // in the same way, as long as no frame has netfilter.OwnMark and every interface is in one of the
-// two lists. TestOnlyStricterThanRelease covers the other cases.
+// two lists. TestOnlyStricterThanRelease covers the other cases, and withoutRelayChanges lists the
+// exceptions.
 func TestSameBehaviorAsRelease(t *testing.T) {
 	compareObjects(t, releasedObject(t, "9e9ceb67"), bpfObject, true)
 }
@@ -56,6 +58,9 @@ func countStricter(release, current *sandbox, g *generator) (stricter int, err e
 		want, ran, releaseErr := release.run(in)
 		got, _, err := current.run(in)
 		if err := errors.Join(releaseErr, err); err != nil {
+			return 0, err
+		}
+		if err := current.copyRelayState(release); err != nil {
 			return 0, err
 		}
 		if in.Direction == egress && got.Priority == want.Priority&^netfilter.OwnMark {
@@ -141,6 +146,7 @@ func compareScenario(want, got *sandbox, g *generator, seen map[string]int) erro
 	}
 	for i := range framesPerScenario {
 		in := g.input()
+		relayBefore := want.relayOf(g.vip)
 		wantResult, err := observe(want, in)
 		if err != nil {
 			return err
@@ -148,6 +154,12 @@ func compareScenario(want, got *sandbox, g *generator, seen map[string]int) erro
 		gotResult, err := observe(got, in)
 		if err != nil {
 			return err
+		}
+		if g.likeRelease {
+			gotResult = withoutRelayChanges(relayBefore, in, wantResult, gotResult)
+			if err := got.copyRelayState(want); err != nil {
+				return err
+			}
 		}
 		if !reflect.DeepEqual(wantResult, gotResult) {
 			return fmt.Errorf("the results for frame %d differ (-want +got):\n%s\ninput: %+v\nframe: %x",
@@ -158,6 +170,55 @@ func compareScenario(want, got *sandbox, g *generator, seen map[string]int) erro
 		}
 	}
 	return nil
+}
+
+// withoutRelayChanges returns current without the deliberate differences from release 9e9ceb67,
+// which are all in what the relay learns from a frame. relay is the VIP's entry before that frame.
+// The tests of package internal/host/relay check the new behavior.
+func withoutRelayChanges(relay relayEntry, in input, release, current result) result {
+	const flowUnverified, flagsOffset = 16, 10 // FLOW_UNVERIFIED, and its byte in struct flow_entry
+	for key, value := range current.Maps[flowsMap] {
+		entry := []byte(value)
+		entry[flagsOffset] &^= flowUnverified
+		current.Maps[flowsMap][key] = string(entry)
+	}
+	if in.Direction != ingress || relay == (relayEntry{}) {
+		return current
+	}
+	if relay.Until <= sandboxNow { // an expired relay still records SYN packets
+		current.Maps[flowsMap] = release.Maps[flowsMap]
+	}
+	fromOtherHost := len(in.Frame) >= 12 && relay.PeerMAC != [6]byte{} && relay.PeerMAC != [6]byte(in.Frame[6:])
+	if fromOtherHost && relay.Until > sandboxNow+uint64(KeepaliveTimeout/2) { // its keepalives are ignored
+		current.Maps[relaysMap] = release.Maps[relaysMap]
+	}
+	return current
+}
+
+// relayOf returns the entry of vip in the map relays, or the zero value.
+func (s *sandbox) relayOf(vip netip.Addr) (relay relayEntry) {
+	_ = s.maps[relaysMap].Lookup(addrKey(vip.As16()), &relay)
+	return relay
+}
+
+// copyRelayState replaces what the relay has learned by what it has learned in another sandbox.
+func (s *sandbox) copyRelayState(from *sandbox) error {
+	have, haveErr := s.dump()
+	want, wantErr := from.dump()
+	err := errors.Join(haveErr, wantErr)
+	for _, kind := range []mapKind{relaysMap, flowsMap} {
+		for key := range have[kind] {
+			if _, keep := want[kind][key]; !keep {
+				err = errors.Join(err, s.maps[kind].Delete([]byte(key)))
+			}
+		}
+		for key, value := range want[kind] {
+			if have[kind][key] != value {
+				err = errors.Join(err, s.maps[kind].Put([]byte(key), []byte(value)))
+			}
+		}
+	}
+	return err
 }
 
 // A result is the output of a program, and the contents of the maps afterwards.

@@ -17,11 +17,13 @@
 // from the VIP that the LAN sees thus comes from the owner.
 //
 // The owner does not know in advance which host has a connection. It delivers a client's packet to
-// both until one of them responds, and withholds the reset with which the other one responds. This
-// works even if a firewall silently drops the copy for the wrong host.
+// both, and withholds the reset with which the wrong one responds. This works even if a firewall
+// silently drops the copy for the wrong host. The copies end when the owner's own kernel has
+// responded. A packet from the previous owner does not end them, because its socket may be stale.
 //
 // The previous owner sends a keepalive and a probe once per second; see parcel.go. When the
-// keepalives stop, the owner lets its own kernel handle all packets.
+// keepalives stop, the owner lets its own kernel handle all packets. The owner relays for one
+// previous owner at a time, and changes to another only if the first has fallen silent.
 //
 // As in maps.bpf.h, the maps and the values in them must never change.
 
@@ -37,7 +39,7 @@
 struct relay_entry {
 	u64 until;             // when relaying ends on this host, in nanoseconds of CLOCK_BOOTTIME
 	u32 ifindex;           // the VIP's interface
-	struct mac peer_mac;   // the other host; zero until learned
+	struct mac peer_mac;   // the other host; zero until known
 	u16 is_previous_owner; // 0 on the current owner
 	// Flow entries from before this coarse_time are ignored, because clients reuse their ports.
 	u32 since;
@@ -83,6 +85,8 @@ struct flow_entry {
 #define FLOW_LOCAL 2   // this host, the current owner, has the connection
 #define FLOW_REMOTE 4  // the previous owner has the connection, or at least this host does not
 #define FLOW_REFUSED 8 // with FLOW_NEW: the SYN arrived while this host was the previous owner
+// With FLOW_REMOTE: this host's kernel has yet to show whether it has the connection too.
+#define FLOW_UNVERIFIED 16
 
 // flows holds what is known about each connection. Evicted entries are learned again.
 struct {

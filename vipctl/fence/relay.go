@@ -60,8 +60,16 @@ func (f *Fence) RelayConns(link string, addrs []netip.Addr) error {
 // owner's first keepalive. Until then it does not reset connections that it does not know.
 // RelayConns waits for KeepaliveTimeout.
 func (f *Fence) RelayConnsWithTimeout(link string, addrs []netip.Addr, wait time.Duration) error {
-	until := uint64(Now()) + uint64(max(wait, 0))
-	if err := f.putRelayEntries(link, addrs, relayEntry{Until: until}); err != nil {
+	return f.RelayConnsTo(link, addrs, nil, wait)
+}
+
+// RelayConnsTo is like RelayConnsWithTimeout, but names the MAC address of the previous owner.
+// Another host's keepalives then count only if that owner sends none. If previous is nil, the first
+// host to send a keepalive counts as the previous owner.
+func (f *Fence) RelayConnsTo(link string, addrs []netip.Addr, previous net.HardwareAddr, wait time.Duration) error {
+	relay := relayEntry{Until: uint64(Now()) + uint64(max(wait, 0))}
+	copy(relay.PeerMAC[:], previous)
+	if err := f.putRelayEntries(link, addrs, relay); err != nil {
 		return err
 	}
 	for _, a := range addrs {

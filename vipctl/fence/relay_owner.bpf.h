@@ -71,15 +71,31 @@ INLINE bool accept_from_previous_owner(struct relay_entry *relay, const struct f
 	// The sender does not know the connection. Its reset reaches the client only if this host does
 	// not have the connection either.
 	if (is_bare_reset(segment)) {
-		bool only_remote = flags == FLOW_REMOTE;
+		bool only_remote = (flags & ~FLOW_UNVERIFIED) == FLOW_REMOTE;
 
 		if (entry && local)
 			entry->flags = FLOW_LOCAL;
 		return only_remote;
 	}
+	if (!local && !remote)
+		flags |= FLOW_UNVERIFIED;
 	if (!entry || !remote || !mac_equal(&entry->previous_mac, sender))
 		write_flow(flow, flags | FLOW_REMOTE, sender);
 	return true;
+}
+
+// record_keepalive extends the relay, unless it serves another host that has sent a keepalive
+// within half of KEEPALIVE_TIMEOUT. After two moves in a row, both previous owners send keepalives
+// until the earlier one has learned of the second move and has reset its connections.
+INLINE void record_keepalive(struct relay_entry *relay, const struct mac *sender)
+{
+	u64 now = bpf_ktime_get_boot_ns();
+	bool serves_other = !mac_is_zero(&relay->peer_mac) && !mac_equal(&relay->peer_mac, sender);
+
+	if (serves_other && now + KEEPALIVE_TIMEOUT / 2 < relay->until)
+		return;
+	relay->peer_mac = *sender;
+	relay->until = now + KEEPALIVE_TIMEOUT;
 }
 
 // send_to_client routes a restored packet from the VIP. The egress program then checks it against
@@ -119,8 +135,7 @@ INLINE enum verdict relay_unpack_parcel(const struct frame *f)
 	if (!relay || !owner_may_relay(relay, &flow.vip))
 		return VERDICT_PASS;
 	if (segment.kind == SEGMENT_ARP_OR_ICMPV6) {
-		relay->peer_mac = macs.source;
-		relay->until = bpf_ktime_get_boot_ns() + KEEPALIVE_TIMEOUT;
+		record_keepalive(relay, &macs.source);
 		return VERDICT_DROP;
 	}
 	if (!accept_from_previous_owner(relay, &flow, segment, &macs.source))
@@ -290,15 +305,17 @@ INLINE enum verdict relay_dispatch_from_client(const struct frame *f, const stru
 		return VERDICT_PASS;
 
 	struct relay_entry *relay = lookup_incoming_relay(f, vip, &macs);
-	if (!relay || is_relay_expired(relay))
+	if (!relay)
 		return VERDICT_PASS;
 
+	// SYN packets are recorded even after the relay has expired, because a keepalive revives it. A
+	// client may have reconnected from the same port by then.
 	struct segment segment = read_segment_to_vip(f, &flow);
 	if (is_syn(segment)) {
 		write_flow(&flow, relay->is_previous_owner ? FLOW_NEW | FLOW_REFUSED : FLOW_NEW, NULL);
 		return VERDICT_PASS;
 	}
-	if (segment.kind == SEGMENT_UNKNOWN || relay->is_previous_owner)
+	if (segment.kind == SEGMENT_UNKNOWN || relay->is_previous_owner || is_relay_expired(relay))
 		return VERDICT_PASS;
 
 	// Later fragments have no ports, so both hosts get them. The host that lacks the first
