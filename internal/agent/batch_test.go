@@ -52,9 +52,6 @@ func (h *recordingHost) Install(r core.Resources, _ time.Duration) error {
 	return h.record("install", r.Addrs)
 }
 func (h *recordingHost) Remove(r core.Resources) error { return h.record("remove", r.Addrs) }
-func (h *recordingHost) ResetConnections(addrs []netip.Addr) error {
-	return h.record("reset", []vipctl.Address{{Prefix: netip.PrefixFrom(addrs[0], 32)}})
-}
 
 // Consecutive installs are merged into one call, and so are consecutive removals. Other jobs keep
 // their position. The failure of one group does not affect the others.
@@ -68,11 +65,9 @@ func TestHostOpsAreBatched(t *testing.T) {
 	}
 	name := func(i int) string { return fmt.Sprint("g", i) }
 	install := func(i int) core.Effect { return core.Ensure{Group: name(i), Resources: resources(i)} }
-	remove := func(i int) core.Effect {
-		return core.Ensure{Group: name(i), Remove: resources(i), ResetConns: i == 2}
-	}
+	remove := func(i int) core.Effect { return core.Ensure{Group: name(i), Remove: resources(i)} }
 	for rejected, want := range map[int][]string{
-		0: {"install 1 2 3", "remove 1 2", "reset 2", "install 1"},
+		0: {"install 1 2 3", "remove 1 2", "install 1"},
 		2: {"install 1 2 3", "install 1", "install 2", "install 3", "remove 1 2", "remove 1", "remove 2", "install 1"},
 	} {
 		h := &recordingHost{rejects: resources(rejected).Addrs[0].Prefix}
@@ -153,45 +148,6 @@ func TestRelayPreparesAfterResults(t *testing.T) {
 	}
 }
 
-// A resetHost records the addresses whose connections are reset.
-type resetHost struct {
-	Host
-	reset []netip.Addr
-}
-
-func (h *resetHost) Remove(core.Resources) error { return nil }
-func (h *resetHost) ResetConnections(addrs []netip.Addr) error {
-	h.reset = append(h.reset, addrs...)
-	return nil
-}
-
-// Two groups have the same link-local VIP on different interfaces. Removing one group must not
-// reset the connections of the other.
-func TestResetsOnOneLink(t *testing.T) {
-	h := &resetHost{}
-	worker := &deferredExecutor{}
-	a := New(Config{
-		Now:      func() election.Instant { return 1 },
-		Fence:    &recordingFence{},
-		Host:     h,
-		Executor: worker,
-		Log:      slog.New(slog.DiscardHandler),
-	})
-	a.perform([]core.Effect{
-		core.Ensure{
-			Group: "red",
-			Remove: core.Resources{
-				Addrs: []vipctl.Address{{Link: "red", Prefix: netip.MustParsePrefix("fe80::1/64")}},
-			},
-			ResetConns: true,
-		},
-	})
-	worker.jobs[0]()
-	if want := []netip.Addr{netip.MustParseAddr("fe80::1%red")}; !slices.Equal(h.reset, want) {
-		t.Errorf("ResetConnections was called for %v, want %v", h.reset, want)
-	}
-}
-
 // A countingHost counts the calls whose cost does not depend on their number of addresses.
 type countingHost struct {
 	Nop
@@ -203,7 +159,7 @@ func (h *countingHost) LinkByName(name string, _ netip.Addr) (string, error) {
 	return name, nil
 }
 
-func (h *countingHost) ResetConnections(addrs []netip.Addr) error {
+func (h *countingHost) ResetConnections(addrs []netip.Addr, _ time.Duration) error {
 	h.resets++
 	h.addrs += len(addrs)
 	return nil

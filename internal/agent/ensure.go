@@ -1,12 +1,8 @@
 package agent
 
 import (
-	"cmp"
-	"context"
 	"errors"
 	"fmt"
-	"net/netip"
-	"slices"
 	"time"
 
 	"github.com/quorate/quorate/election"
@@ -88,19 +84,12 @@ func (a *Agent) runHostOps(ops []hostOp) {
 		separately = a.cfg.Standalone != nil
 	}
 	mergedOK := len(ops) > 1 && !separately && a.ensure(hostOp{Ensure: merged}).Err == nil
-	if mergedOK {
-		a.resetRemovedConns(slices.DeleteFunc(slices.Clone(ops), func(op hostOp) bool { return !canMerge(op) }))
-	}
 	for _, op := range ops {
 		if mergedOK && canMerge(op) {
 			a.postEnsureResult(op, core.EnsureResult{Removed: op.Remove})
 			continue
 		}
-		res := a.ensure(op)
-		if res.Err == nil {
-			a.resetRemovedConns([]hostOp{op})
-		}
-		a.postEnsureResult(op, res)
+		a.postEnsureResult(op, a.ensure(op))
 	}
 	// Setting up the connection relay (keep_connections) can be slow, so it runs last. Otherwise it
 	// would delay the results above, which the core needs before it announces the VIPs.
@@ -112,16 +101,17 @@ func (a *Agent) runHostOps(ops []hostOp) {
 
 // ensure removes the unwanted resources of an operation and then installs the wanted ones.
 func (a *Agent) ensure(op hostOp) (res core.EnsureResult) {
-	// A standalone node resets TCP connections before it removes the addresses. A cluster node
-	// resets them in resetRemovedConns instead, while its fence blocks the VIPs.
-	if a.cfg.Standalone != nil && op.ResetConns && len(op.Remove.Addrs) > 0 {
-		a.resetConns(op.Group, core.ZonedAddrs(op.Remove.Addrs))
+	removed := core.ZonedAddrs(op.Remove.Addrs)
+	// A standalone node has no fence, so it must reset TCP connections before it removes the
+	// addresses.
+	if a.cfg.Standalone != nil && op.ResetConns && len(removed) > 0 {
+		a.warnIfResetFailed(op.Group, a.cfg.Host.ResetConnections(removed, standaloneResetTimeout))
 	}
-	if op.RelayFor > 0 && op.isRemoveOnly() && len(op.Remove.Addrs) > 0 {
+	if op.RelayFor > 0 && op.isRemoveOnly() && len(removed) > 0 {
 		err := a.cfg.Relay.RetainConns(op.Remove.Addrs, op.RelayFor)
 		a.warnIfRelayFailed(op.Group, err)
 		if err != nil {
-			a.resetConns(op.Group, core.ZonedAddrs(op.Remove.Addrs))
+			defer a.cleanUpDeparted(op.Group, removed)
 		}
 	}
 	if !op.Remove.IsEmpty() {
@@ -152,8 +142,8 @@ func (a *Agent) postEnsureResult(op hostOp, res core.EnsureResult) {
 	res.Group = op.Group
 	res.Gen = op.Gen
 	res.FenceClosedAt = op.fenceWrittenAt
-	if op.ResetConns && res.Err == nil {
-		defer a.rerouteLocalClients(core.ZonedAddrs(slices.Concat(op.Remove.Addrs, op.Addrs)))
+	if op.ResetConns && res.Err == nil && a.cfg.Standalone == nil {
+		a.cleanUpDeparted(op.Group, core.ZonedAddrs(op.Remove.Addrs))
 	}
 	if !op.isRemoveOnly() || op.Group == "" {
 		a.Post(res)
@@ -162,74 +152,8 @@ func (a *Agent) postEnsureResult(op hostOp, res core.EnsureResult) {
 	a.postAfterLANFlush(res)
 }
 
-// resetRemovedConns resets the connections of the groups that ops have removed from a cluster node.
-// It does so in one call, because each call reads the host's whole socket table.
-func (a *Agent) resetRemovedConns(ops []hostOp) {
-	if a.cfg.Standalone != nil {
-		return
-	}
-	var firstGroup string
-	var addrs []netip.Addr
-	for _, op := range ops {
-		if op.ResetConns && op.isRemoveOnly() && op.Group != "" {
-			firstGroup = cmp.Or(firstGroup, op.Group)
-			addrs = append(addrs, core.ZonedAddrs(op.Remove.Addrs)...)
-		}
-	}
-	if firstGroup != "" {
-		a.resetConns(firstGroup, addrs)
-	}
-}
-
-// resetAll starts the core.ResetConnections effects as one task, for the same reason as
-// resetRemovedConns.
-func (a *Agent) resetAll(effects []core.Effect) {
-	var resets []core.ResetConnections
-	var addrs []netip.Addr
-	for _, e := range effects {
-		if e, ok := e.(core.ResetConnections); ok {
-			resets = append(resets, e)
-			addrs = append(addrs, e.Addrs...)
-		}
-	}
-	if len(resets) == 0 {
-		return
-	}
-	a.cfg.Executor.SubmitTask(0, func(context.Context) {
-		a.resetConns(resets[0].Group, addrs)
-		for _, e := range resets {
-			a.Post(core.ConnectionsReset{Group: e.Group, Gen: e.Gen})
-		}
-	})
-}
-
-// rerouteLocalClients asynchronously directs this host's programs and containers to VIPs that have
-// moved. Addresses that move while an earlier call is running are handled in one batch.
-func (a *Agent) rerouteLocalClients(addrs []netip.Addr) {
-	if a.rerouteBatch.add(addrs) {
-		return
-	}
-	b := &batch[[]netip.Addr]{jobs: [][]netip.Addr{addrs}}
-	a.rerouteBatch = b
-	a.cfg.Executor.SubmitTask(0, func(context.Context) {
-		a.rerouteMu.Lock()
-		defer a.rerouteMu.Unlock()
-		if err := a.cfg.Host.RerouteLocalClients(slices.Concat(b.start()...)); err != nil {
-			a.warn("follow", "failed to redirect local clients of a moved VIP; they recover after their own timeouts",
-				"error", err)
-		}
-	})
-}
-
 // postAfterLANFlush posts ev to the event loop once all announcements that are now queued for the
 // LAN have been sent or dropped.
 //
 //quorate:rule flush-announcements-before-release
 func (a *Agent) postAfterLANFlush(ev core.Event) { a.cfg.Executor.SubmitLAN(func() { a.Post(ev) }) }
-
-func (a *Agent) resetConns(group string, addrs []netip.Addr) {
-	if err := a.cfg.Host.ResetConnections(addrs); err != nil {
-		a.warn("reset "+group, "failed to reset connections to released VIPs; clients recover after their own timeouts",
-			"group", group, "error", err)
-	}
-}

@@ -41,7 +41,8 @@ func (Nop) Reconcile(
 	return out
 }
 
-func (Nop) ResetConnections([]netip.Addr) error                       { return nil }
+func (Nop) ResetConnections([]netip.Addr, time.Duration) error        { return nil }
+func (Nop) EndStaleConnections([]core.EndStaleConnections) error      { return nil }
 func (Nop) RerouteLocalClients([]netip.Addr) error                    { return nil }
 func (Nop) LinkFor(netip.Addr, string) (string, error)                { return "", nil }
 func (Nop) LinkByName(name string, _ netip.Addr) (string, error)      { return name, nil }

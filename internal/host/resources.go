@@ -193,26 +193,6 @@ func (h Host) repair(v *kernel.Snapshot, g core.Desired, missing core.Resources,
 	return h.installRoutesAndRules(g.Resources)
 }
 
-// ResetConnections resets the TCP connections that have one of these local addresses.
-func (h Host) ResetConnections(addrs []netip.Addr) error {
-	_, err := traffic.ResetConnections(h.Kernel, addrs)
-	return err
-}
-
-// RerouteLocalClients clears stale connection tracking state after the addresses have moved, so
-// that programs and containers on this host reach them at their new location.
-func (h Host) RerouteLocalClients(addrs []netip.Addr) error {
-	f := h.egress.fenceOrNil()
-	if f == nil {
-		return nil
-	}
-	isUplink, err := f.UplinkFunc()
-	if err != nil {
-		return err
-	}
-	return traffic.DeleteStaleConntrack(h.Kernel, addrs, isUplink)
-}
-
 // DrainQueues blocks until the interfaces' transmit queues have sent the frames that they currently
 // hold, or until ctx is cancelled.
 func (h Host) DrainQueues(ctx context.Context, links []string) error {

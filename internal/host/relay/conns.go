@@ -17,25 +17,19 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/vipctl"
 	"github.com/quorate/quorate/vipctl/kernel"
+	"github.com/quorate/quorate/vipctl/rtnetlink"
 	"github.com/quorate/quorate/vipctl/traffic"
 )
 
 // This file holds the methods of Relay that count and reset connections.
 
-// routeCheckBudget is how long ResetUnrelayable may spend on route lookups, because the next owner
-// cannot start until it returns. PollRelay checks the remaining clients after the move. Clients
-// with an address of the next owner are always checked, because no reset can reach them after the
-// move.
-const routeCheckBudget = 10 * time.Millisecond
-
 // ResetUnrelayable resets the sockets of vips that could not continue through the node next: those
 // whose client runs on that node or is not routed through the VIP's interface. It is called while
 // this host still serves the VIPs, because the resets could not reach these clients later.
-func (r *Relay) ResetUnrelayable(vips []vipctl.Address, next fsm.InstanceID) error {
-	return r.resetUnrelayable(vips, next, routeCheckBudget)
-}
-
-func (r *Relay) resetUnrelayable(vips []vipctl.Address, next fsm.InstanceID, budget time.Duration) error {
+//
+// It examines only as many sockets as it can within limit, and PollRelay finds the others after the
+// move. The next owner resets its own clients too, unless it runs an older release.
+func (r *Relay) ResetUnrelayable(vips []vipctl.Address, next fsm.InstanceID, limit time.Duration) error {
 	egress, err := r.fence.UplinkFunc()
 	if err != nil {
 		return err
@@ -45,16 +39,16 @@ func (r *Relay) resetUnrelayable(vips []vipctl.Address, next fsm.InstanceID, bud
 		paths.addVIP(vip.Prefix.Addr(), vip.Link, r.NodeMAC(vip.Link, next))
 	}
 	var misrouted traffic.Conn
-	err = traffic.SweepSockets(r.k, core.ZonedAddrs(vips), egress, func(c traffic.Conn) bool {
-		if paths.spent > budget && !paths.isKnown(c) && !paths.isNewOwnerAddr(c.Own.Addr(), c.Peer.Addr()) {
-			return true
-		}
+	err = traffic.SweepSocketsWithin(r.k, core.ZonedAddrs(vips), limit, egress, func(c traffic.Conn) bool {
 		path := paths.find(c)
 		if path == viaOtherLink {
 			misrouted = c
 		}
 		return path == viaVIPLink
 	})
+	if errors.Is(err, rtnetlink.ErrTooSlow) {
+		err = nil
+	}
 	if misrouted.Peer.IsValid() {
 		err = errors.Join(err, fmt.Errorf("connections from %s were reset: %w",
 			misrouted.Peer.Addr(), paths.explain(misrouted)))

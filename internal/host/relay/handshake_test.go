@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/clock"
 	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/tests/testutil/nstest"
@@ -25,7 +26,7 @@ func TestHandshakeSurvivesGapBetweenOwners(t *testing.T) {
 			old := r.old
 			// The old host relays for an earlier owner, so its fence records the SYNs. It must not
 			// mistake them for SYNs from after the move.
-			must.Do(t, old.relay.RelayToPrevious(old.vips(), time.Hour))
+			must.Do(t, old.relay.RelayToPrevious(old.vips(), fsm.InstanceID{}, time.Hour))
 			must.Do(t, old.fence.SetUntil(rigVIPs, clock.Read().Boot+vipctl.Boottime(time.Hour)))
 			r.sh(r.router, startDroppingACKs)
 			conns := r.dial(r.client)

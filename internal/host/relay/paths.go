@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"time"
 
 	"github.com/vishvananda/netlink"
 
@@ -34,7 +33,6 @@ type pathFinder struct {
 	// The MAC addresses in the neighbour table, by interface index.
 	neighbours map[int]map[netip.Addr]net.HardwareAddr
 	paths      map[[2]netip.Addr]clientPath // by VIP and client
-	spent      time.Duration                // total time of the lookups
 }
 
 type relayedVIP struct {
@@ -57,18 +55,13 @@ func (f *pathFinder) addVIP(vip netip.Addr, link string, ownerMAC net.HardwareAd
 	f.vips[vip] = relayedVIP{link, ownerMAC}
 }
 
-func pathKey(c traffic.Conn) [2]netip.Addr { return [2]netip.Addr{c.Own.Addr(), c.Peer.Addr()} }
-
-func (f *pathFinder) isKnown(c traffic.Conn) bool { return f.paths[pathKey(c)] != 0 }
-
 // find returns the path to the client of a connection.
 func (f *pathFinder) find(c traffic.Conn) clientPath {
-	if !f.isKnown(c) {
-		start := time.Now()
-		f.paths[pathKey(c)] = f.lookUp(c.Own.Addr(), c.Peer.Addr())
-		f.spent += time.Since(start)
+	key := [2]netip.Addr{c.Own.Addr(), c.Peer.Addr()}
+	if f.paths[key] == 0 {
+		f.paths[key] = f.lookUp(c.Own.Addr(), c.Peer.Addr())
 	}
-	return f.paths[pathKey(c)]
+	return f.paths[key]
 }
 
 func (f *pathFinder) lookUp(own, client netip.Addr) clientPath {
@@ -90,8 +83,7 @@ func (f *pathFinder) lookUp(own, client netip.Addr) clientPath {
 	return viaVIPLink
 }
 
-// isNewOwnerAddr reports whether the neighbour table maps addr to the new owner of vip. It needs no
-// route lookup.
+// isNewOwnerAddr reports whether the neighbour table maps addr to the new owner of vip.
 func (f *pathFinder) isNewOwnerAddr(vip, addr netip.Addr) bool {
 	v := f.vips[vip]
 	return v.ownerMAC != nil && bytes.Equal(f.neighboursOn(f.linkIndex(v.link))[addr], v.ownerMAC)

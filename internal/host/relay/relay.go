@@ -40,7 +40,7 @@ import (
 // dies, the kernel then removes the interface and with it the parked addresses.
 type Relay struct {
 	// NodeMAC returns another node's MAC address on an interface, or nil if it is unknown. It must
-	// be set before ResetUnrelayable is called.
+	// be set before ResetUnrelayable or RelayToPrevious is called, and must not block.
 	NodeMAC func(link string, node fsm.InstanceID) net.HardwareAddr
 
 	fence *fence.Fence
@@ -93,10 +93,15 @@ func New(f *fence.Fence, k *kernel.Kernel, tag string) *Relay {
 // RelayToPrevious makes this host, the new owner, forward to the previous owner the packets of
 // connections that are still established there. It withholds resets for unknown connections while
 // it waits for that host's first keepalive: for wait, or for fence.KeepaliveTimeout if wait is
-// zero.
-func (r *Relay) RelayToPrevious(vips []vipctl.Address, wait time.Duration) error {
+// zero. If previous is zero, or its MAC address is unknown, the sender of that keepalive counts as
+// the previous owner.
+func (r *Relay) RelayToPrevious(vips []vipctl.Address, previous fsm.InstanceID, wait time.Duration) error {
 	return forEachLink(vips, func(link string, addrs []netip.Addr) error {
-		return r.fence.RelayConnsWithTimeout(link, addrs, cmp.Or(wait, fence.KeepaliveTimeout))
+		var mac net.HardwareAddr
+		if !previous.IsZero() {
+			mac = r.NodeMAC(link, previous)
+		}
+		return r.fence.RelayConnsTo(link, addrs, mac, cmp.Or(wait, fence.KeepaliveTimeout))
 	})
 }
 

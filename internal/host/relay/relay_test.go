@@ -240,9 +240,9 @@ func TestUnrelayableConnectionsAreReset(t *testing.T) {
 	far := r.connect(r.client, "a")
 	onNext := r.connect(r.next.Host, "a")
 	near := r.connect(r.router, "a")
-	err := r.old.relay.resetUnrelayable(r.old.vips(), fsm.InstanceID{}, time.Minute)
+	err := r.old.relay.ResetUnrelayable(r.old.vips(), fsm.InstanceID{}, time.Minute)
 	if err == nil || !strings.Contains(err.Error(), "does not route client") {
-		t.Errorf("resetUnrelayable with a client behind another interface = %v, want a \"does not route client\" error",
+		t.Errorf("ResetUnrelayable with a client behind another interface = %v, want a \"does not route client\" error",
 			err)
 	}
 	r.move()
@@ -251,14 +251,14 @@ func TestUnrelayableConnectionsAreReset(t *testing.T) {
 	r.awaitCount(len(near))
 }
 
-// TestClientOnNextOwnerIsResetWithoutBudget checks that a client on the next owner is reset even if
-// the time for route lookups has run out, because no later reset would reach it.
-func TestClientOnNextOwnerIsResetWithoutBudget(t *testing.T) {
+// TestClientOnNextOwnerIsResetLate checks that a few connections are examined even if the time has
+// run out, because a next owner with an older release does not reset its own clients.
+func TestClientOnNextOwnerIsResetLate(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, rigOptions{})
 	others := r.connect(r.client, "a")
 	onNext := r.connect(r.next.Host, "a")
-	must.Do(t, r.old.relay.resetUnrelayable(r.old.vips(), fsm.InstanceID{}, -1))
+	must.Do(t, r.old.relay.ResetUnrelayable(r.old.vips(), fsm.InstanceID{}, -1))
 	r.move()
 	r.awaitCount(len(others))
 	r.expectReset(onNext)

@@ -227,7 +227,7 @@ func (r *rig) takeOver() {
 	r.sh(old.Host, fmt.Sprintf("ip addr del %s dev %[3]s; ip addr del %[2]s dev %[3]s",
 		old.vips()[0].Prefix, old.vips()[1].Prefix, old.link))
 	must.Do(t, old.fence.Delete(rigVIPs))
-	must.Do(t, r.next.relay.RelayToPrevious(r.next.vips(), time.Hour))
+	must.Do(t, r.next.relay.RelayToPrevious(r.next.vips(), fsm.InstanceID{}, time.Hour))
 	r.serveVIPs(r.next)
 }
 

@@ -1,12 +1,10 @@
 package scenarios
 
 import (
-	"errors"
 	"fmt"
 	"net"
 	"net/netip"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -196,8 +194,5 @@ func TestHostsKeptOnVirtio(t *testing.T) {
 	if err := streams.Close(); err != nil {
 		t.Errorf("the transfer failed after the move: %v", err)
 	}
-	must.Do(t, onNext.SetReadDeadline(time.Now().Add(maxStall)))
-	if _, err := onNext.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
-		t.Errorf("the client on the next owner got %v, want a reset", err)
-	}
+	must.Do(t, awaitReset("the client on the next owner", []net.Conn{onNext}))
 }

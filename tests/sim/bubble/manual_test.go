@@ -222,10 +222,10 @@ func (healthyServices) Announce(string, []netip.Addr, int) {}
 // idleRelay is the agent.ConnRelay of a host without connections.
 type idleRelay struct{}
 
-func (idleRelay) RelayToPrevious([]vipctl.Address, time.Duration) error    { return nil }
-func (idleRelay) ResetUnrelayable([]vipctl.Address, fsm.InstanceID) error  { return nil }
-func (idleRelay) RetainConns([]vipctl.Address, time.Duration) error        { return nil }
-func (idleRelay) PollRelay([]vipctl.Address) (int, error)                  { return 0, nil }
-func (idleRelay) StopRelay(context.Context, []vipctl.Address) (int, error) { return 0, nil }
-func (idleRelay) Reclaim([]vipctl.Address) error                           { return nil }
-func (idleRelay) Prepare() error                                           { return nil }
+func (idleRelay) RelayToPrevious([]vipctl.Address, fsm.InstanceID, time.Duration) error  { return nil }
+func (idleRelay) ResetUnrelayable([]vipctl.Address, fsm.InstanceID, time.Duration) error { return nil }
+func (idleRelay) RetainConns([]vipctl.Address, time.Duration) error                      { return nil }
+func (idleRelay) PollRelay([]vipctl.Address) (int, error)                                { return 0, nil }
+func (idleRelay) StopRelay(context.Context, []vipctl.Address) (int, error)               { return 0, nil }
+func (idleRelay) Reclaim([]vipctl.Address) error                                         { return nil }
+func (idleRelay) Prepare() error                                                         { return nil }

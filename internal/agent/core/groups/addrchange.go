@@ -232,6 +232,9 @@ func (g *group) onJoinResult(ev core.EnsureResult) {
 	g.LogForGroup(core.Info, "added addresses to group",
 		"epoch", g.lifecycle.epoch, "addresses", core.PlainAddrs(g.installed.joining.addrs))
 	g.announcers.LAN.AddAddrs(g.shared.Now, g.installed.joining.addrs)
+	if !g.def.KeepConnections {
+		g.shared.Emit(g.staleStateRequest(g.installed.joining.addrs))
+	}
 	g.conflict = conflict{}
 	g.installed.joining.setAddrs(nil)
 	if g.resolved.known {

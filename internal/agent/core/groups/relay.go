@@ -18,9 +18,13 @@ type relayState struct {
 	// The VIPs that have moved away but still have connections on this host; empty if there are
 	// none.
 	addrs      []vipctl.Address
+	startedAt  election.Instant
 	until      election.Instant // when the remaining connections are reset
 	nextPollAt election.Instant // when to count connections and send the next keepalive
 	connCount  int              // number of connections at the last poll
+	// interruptedAt is the last time at which the owner may not have been relaying, or zero. The
+	// owner resets clients then, so a socket that has received nothing since may be stale.
+	interruptedAt election.Instant
 	// Number that matches the pending core.StopRelay request to its result; zero if none is
 	// pending.
 	stopGen uint64
@@ -40,6 +44,9 @@ const (
 	// short because that owner cannot forward packets of established connections to this host until
 	// the keepalive arrives.
 	firstRelayPollDelay = 20 * time.Millisecond
+	// maxRelayGap is how much later than planned a keepalive can arrive without the owner giving up
+	// on this host; see fence.KeepaliveTimeout.
+	maxRelayGap = 2 * relayPollInterval
 )
 
 // A previousOwner is a node that owned the group before the current owner. See
@@ -122,6 +129,7 @@ func (g *group) canKeepConnections() bool {
 func (g *group) startRelay() {
 	g.lifecycle.relay = relayState{
 		addrs:      g.installed.bound,
+		startedAt:  g.shared.Now,
 		until:      g.shared.Now.Add(g.def.KeepFor),
 		nextPollAt: g.shared.Now.Add(firstRelayPollDelay),
 		connCount:  1,
@@ -160,6 +168,9 @@ func (g *group) advanceRelay() {
 		g.interruptStopRelayIfWaiting()
 		return
 	}
+	if g.mayRelayBeInterrupted() {
+		relay.interruptedAt = g.shared.Now
+	}
 	// Do not poll or terminate the connections that remain from an earlier move while the group is
 	// moving off this host or back to it.
 	if g.lifecycle.phase == closing || g.lifecycle.phase == binding || g.installed.prestaged.gen != 0 {
@@ -177,6 +188,20 @@ func (g *group) advanceRelay() {
 		relay.nextPollAt = g.shared.Now.Add(min(relayPollInterval, delay))
 	}
 	g.WakeAt(min(relay.nextPollAt, relay.until))
+}
+
+// mayRelayBeInterrupted reports whether the owner may have missed this host's keepalives, because
+// this host was paused or cut off.
+func (g *group) mayRelayBeInterrupted() bool {
+	switch relay := &g.lifecycle.relay; {
+	case g.shared.Since(relay.nextPollAt) > maxRelayGap:
+		return true
+	case g.shared.Since(relay.startedAt) <= maxRelayGap:
+		return false
+	}
+	return !slices.ContainsFunc(g.shared.Nodes(), func(n fsm.Node) bool {
+		return n.ID != g.shared.Self.ID && g.shared.Detector.ReceivedWithin(g.shared.Now, n.ID, maxRelayGap)
+	})
 }
 
 // interruptStopRelayIfWaiting shortens the pending core.StopRelay if this node is about to serve

@@ -46,14 +46,20 @@ func (g *group) relayForLostOwner() (wait time.Duration, relay bool) {
 // requestRelay makes the host relay the connections of a previous owner, if one might have any.
 func (g *group) requestRelay() {
 	wait, relay := g.relayForLostOwner()
+	var previous fsm.InstanceID
 	if g.shouldRelayForPreviousOwner() {
+		// A node that owned the group even earlier may still be sending keepalives, so name the
+		// right one. A lost owner comes first only if that node has no connections left.
+		if source := g.plannedMoveSource().Node; !relay || g.peerKeepsConnections(source) {
+			previous = source
+		}
 		relay = true
 		if wait < 2*relayPollInterval {
 			wait = 0 // the default leaves that owner enough time for its next keepalive
 		}
 	}
 	if relay {
-		g.shared.Emit(core.RelayToPrevious{Group: g.name, Addrs: g.resolved.addrs, Wait: wait})
+		g.shared.Emit(core.RelayToPrevious{Group: g.name, Addrs: g.resolved.addrs, Previous: previous, Wait: wait})
 	}
 }
 
@@ -71,11 +77,15 @@ func (g *group) tryResume(addrs []vipctl.Address, closedAt election.Instant) {
 	}
 	g.lifecycle.relay = relayState{
 		addrs:         addrs,
+		startedAt:     g.shared.Now,
 		until:         until,
 		nextPollAt:    g.shared.Now,
 		connCount:     1,
 		afterFailover: true,
 		starting:      true,
+	}
+	if g.shared.Since(closedAt) >= g.def.KeepOnFailover {
+		g.lifecycle.relay.interruptedAt = g.shared.Now
 	}
 	g.LogForGroup(core.Info, "resuming open connections after a failover; the new owner relays them",
 		"for", until.Sub(g.shared.Now))

@@ -176,3 +176,25 @@ func TestNewOwnerWithholdsResets(t *testing.T) {
 		}
 	}
 }
+
+// TestNewOwnerNamesPreviousOwner checks which node the relay serves first. An owner that was lost
+// after a planned move must not be locked out by a source of that move that has no connections.
+func TestNewOwnerNamesPreviousOwner(t *testing.T) {
+	for _, reason := range []fsm.Reason{fsm.ReasonMove, fsm.ReasonLost} {
+		s := newFailoverKeepingOwner(t)
+		swapOwner(s, fsm.ReasonCheck)
+		s.Advance(time.Second)
+		relays := coretest.Effects[RelayToPrevious](s.EffectsDuring(func() {
+			swapOwner(s, reason)
+			s.Advance(time.Second)
+		}))
+		var want fsm.InstanceID
+		if reason == fsm.ReasonMove {
+			want = s.Other.ID
+		}
+		if len(relays) != 1 || relays[0].Previous != want {
+			t.Errorf("RelayToPrevious effects after a takeover for the reason %v = %+v, want one with Previous = %v",
+				reason, relays, want)
+		}
+	}
+}

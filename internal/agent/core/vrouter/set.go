@@ -28,7 +28,8 @@ type Set struct {
 	// Active; it is zero while no adverts can be received. BackoffUntil ends the period in which
 	// the group stays Backup after losing a priority tie.
 	ListenUntil, BackoffUntil election.Instant
-	loggedNoSource            string // last message logged by LogNoSourceChange
+	ExternalAdvertAt          election.Instant // when an external router last advertised, or zero
+	loggedNoSource            string           // last message logged by LogNoSourceChange
 }
 
 // A View combines a Set with the node and group state that its virtual routers depend on.
@@ -182,6 +183,7 @@ func (v View) HandleAdvert(ev core.AdvertReceived) {
 		}
 		isExternal := !slices.Contains(v.Ports.clusterSources, ev.From.WithZone(""))
 		if isExternal {
+			v.ExternalAdvertAt = v.Shared.Now
 			vr.recordExternalAdvert(v.Shared.Now, ev.Advert)
 		}
 		if isExternal && !vr.ExternalSeen && ev.Advert.Priority != vrrpcompat.PriorityRelease {
