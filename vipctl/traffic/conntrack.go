@@ -240,6 +240,8 @@ const (
 	statusDestNAT   = 1 << 5
 )
 
+func (f flow) hasReply() bool { return f.status&statusSeenReply != 0 }
+
 // hasDestNAT and hasSourceNAT report whether NAT changes an address or port of the flow. IPVS
 // rewrites the addresses without setting the status bits.
 func (f flow) hasDestNAT() bool   { return f.status&statusDestNAT != 0 || f.reply.src != f.orig.dst }

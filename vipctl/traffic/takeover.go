@@ -49,15 +49,17 @@ func EndStaleConnections(k *kernel.Kernel, arrivals []Arrival, isUplink func(dev
 	// The order matters: a new connection that one listing contains is also in the later ones.
 	clients, clientsErr := listSockets(k, waitingClients, s.takenOver, s.deadline)
 	entries, entriesErr := listConntrack(k, s.mayMatter)
-	if err := s.resetStaleSockets(entries); err != nil {
-		return errors.Join(clientsErr, entriesErr, err) // without the list, every connection looks stale
+	staleSockets, socketsErr := s.classifySockets(entries)
+	if socketsErr == nil {
+		staleSockets = append(staleSockets, s.strandedClients(clients, entries)...)
+	} else { // without the whole list of sockets, new TCP connections would look stale
+		entries = slices.DeleteFunc(entries, func(e conntrackEntry) bool { return e.isTCP && s.isToVIP(e.flow) })
 	}
-	if entriesErr == nil { // the entries show which clients reach a container
-		_, err = destroySockets(k, waitingClients, s.strandedClients(clients, entries), s.deadline)
-	}
+	_, destroyErr := destroySockets(k, tcpConnections, staleSockets, s.deadline)
 	stale := slices.DeleteFunc(entries, func(e conntrackEntry) bool { return !s.isStale(e) })
 	_, deleteErr := deleteConntrack(k, stale)
-	return errors.Join(clientsErr, entriesErr, err, deleteErr, provokeResets(k, s.localClientsAmong(stale)))
+	probeErr := provokeResets(k, s.localClientsAmong(stale))
+	return errors.Join(clientsErr, entriesErr, socketsErr, destroyErr, deleteErr, probeErr)
 }
 
 // waitingClients selects the sockets that may be waiting for data from an address. A socket that is
@@ -76,9 +78,9 @@ type staleSweep struct {
 	deadline   time.Time
 	isExternal func(netip.Addr) bool
 
-	arrivals map[netip.Addr]*Arrival // by VIP, without its zone
 	// All VIPs, and those that were taken over, as returned by resolveZones.
 	vips, takenOver map[netip.Addr][]int
+	staleBefore     map[netip.Addr]time.Time // by VIP, without its zone
 	staleNAT        map[netip.Addr]bool
 	networks        map[netip.Prefix]bool // the subnets of the VIPs
 	routes          map[netip.Prefix]bool
@@ -88,15 +90,15 @@ type staleSweep struct {
 
 func newStaleSweep(k *kernel.Kernel, arrivals []Arrival, isUplink func(int) bool) (*staleSweep, error) {
 	s := &staleSweep{
-		k:          k,
-		deadline:   time.Now().Add(sweepTimeout),
-		isExternal: routedVia(k, isUplink),
-		arrivals:   map[netip.Addr]*Arrival{},
-		staleNAT:   map[netip.Addr]bool{},
-		networks:   map[netip.Prefix]bool{},
-		routes:     map[netip.Prefix]bool{},
-		rerouted:   map[netip.Addr]bool{},
-		live:       map[Conn]bool{},
+		k:           k,
+		deadline:    time.Now().Add(sweepTimeout),
+		isExternal:  routedVia(k, isUplink),
+		staleBefore: map[netip.Addr]time.Time{},
+		staleNAT:    map[netip.Addr]bool{},
+		networks:    map[netip.Prefix]bool{},
+		routes:      map[netip.Prefix]bool{},
+		rerouted:    map[netip.Addr]bool{},
+		live:        map[Conn]bool{},
 	}
 	var all, takenOver []netip.Addr
 	for _, arrival := range arrivals {
@@ -105,8 +107,12 @@ func newStaleSweep(k *kernel.Kernel, arrivals []Arrival, isUplink func(int) bool
 			takenOver = append(takenOver, arrival.Addrs...)
 		}
 		for _, a := range arrival.Addrs {
-			s.arrivals[a.WithZone("")] = &arrival
-			s.staleNAT[a.WithZone("")] = arrival.StaleNAT
+			a = a.WithZone("")
+			// A link-local address can arrive on several interfaces.
+			if other, ok := s.staleBefore[a]; !ok || arrival.StaleBefore.Before(other) {
+				s.staleBefore[a] = arrival.StaleBefore
+			}
+			s.staleNAT[a] = arrival.StaleNAT
 		}
 		for _, p := range arrival.Networks {
 			if !p.IsSingleIP() {
@@ -123,7 +129,14 @@ func newStaleSweep(k *kernel.Kernel, arrivals []Arrival, isUplink func(int) bool
 	return s, errors.Join(allErr, takenOverErr)
 }
 
-func (s *staleSweep) isToVIP(f flow) bool { return s.arrivals[f.orig.dst] != nil }
+// isVIP reports whether a has arrived. It is false for a link-local address, because a conntrack
+// entry does not name its interface.
+func (s *staleSweep) isVIP(a netip.Addr) bool {
+	_, arrived := s.vips[a]
+	return arrived && !(a.Is6() && a.IsLinkLocalUnicast())
+}
+
+func (s *staleSweep) isToVIP(f flow) bool { return s.isVIP(f.orig.dst) }
 
 // mayMatter selects the conntrack entries for the other methods. It makes no system call, because
 // the table can have a million entries.
@@ -131,36 +144,35 @@ func (s *staleSweep) mayMatter(f flow) bool {
 	if _, hasStaleNAT := f.natPeer(s.staleNAT); hasStaleNAT || s.isToVIP(f) {
 		return true
 	}
-	if f.hasDestNAT() || f.hasSourceNAT() || f.isTCP && f.status&statusSeenReply != 0 {
+	// A standby passes a flow on to the owner, which sends the replies directly to the client.
+	if f.hasDestNAT() || f.hasSourceNAT() || f.hasReply() || !f.orig.dst.IsGlobalUnicast() {
 		return false
 	}
-	return f.orig.dst.IsGlobalUnicast() && max(longestMatch(s.routes, f.orig.dst), longestMatch(s.networks, f.orig.dst)) >= 0
+	return longestMatch(s.routes, f.orig.dst) >= 0 || longestMatch(s.networks, f.orig.dst) >= 0
 }
 
 // kernelTick is the longest timer tick of Linux, and thus the error of socket.lastReceived.
 const kernelTick = 10 * time.Millisecond
 
-// resetStaleSockets resets the stale sockets of the VIPs, and records the others in s.live. It does
+// classifySockets returns the stale sockets of the VIPs, and records the others in s.live. It does
 // nothing if neither the arrivals nor the conntrack entries call for a list of the sockets.
-func (s *staleSweep) resetStaleSockets(entries []conntrackEntry) error {
+func (s *staleSweep) classifySockets(entries []conntrackEntry) (stale []socket, err error) {
 	needsSocket := func(e conntrackEntry) bool { return e.isTCP && s.isToVIP(e.flow) }
 	if len(s.takenOver) == 0 && !slices.ContainsFunc(entries, needsSocket) {
-		return nil
+		return nil, nil
 	}
 	kind := tcpConnections
 	kind.withInfo = true
-	var stale []socket
-	err := forEachSocket(s.k, kind, s.vips, s.deadline, func(sock socket) {
+	err = forEachSocket(s.k, kind, s.vips, s.deadline, func(sock socket) {
 		conn := sock.conn()
-		staleBefore := s.arrivals[conn.Own.Addr()].StaleBefore
+		staleBefore := s.staleBefore[conn.Own.Addr()]
 		if !sock.lastReceived.IsZero() && sock.lastReceived.Add(kernelTick).Before(staleBefore) {
 			stale = append(stale, sock)
 		} else {
 			s.live[conn] = true
 		}
 	})
-	_, destroyErr := destroySockets(s.k, kind, stale, s.deadline)
-	return errors.Join(err, destroyErr)
+	return stale, err
 }
 
 // strandedClients returns those of the client sockets whose other end is on the previous owner: it
@@ -186,14 +198,15 @@ func (s *staleSweep) isStale(e conntrackEntry) bool {
 	switch {
 	case e.hasDestNAT():
 		return false
-	case s.isToVIP(e.flow):
-		// The entry keeps the flow from a published port, or makes a firewall drop the packets of a
-		// later connection with the same ports.
-		return !e.isTCP || !s.live[incomingConn(e.message, nl.CTA_TUPLE_ORIG)]
-	case e.status&statusSeenReply != 0 && s.isExternal(e.orig.src):
-		return false // the flow passes this host in both directions, so it did not go through the owner
+	case !s.isToVIP(e.flow):
+		return s.isRerouted(e.orig.dst)
+	case e.isTCP:
+		// The entry would make a firewall drop the packets of a later connection with these ports.
+		return !s.live[incomingConn(e.message, nl.CTA_TUPLE_ORIG)]
 	}
-	return s.isRerouted(e.orig.dst)
+	// The entry may keep the flow from a published port. A reply to another host shows that the flow
+	// works, whereas the replies to a local client may have come from the previous owner.
+	return !e.hasReply() || !s.isExternal(e.orig.src)
 }
 
 // isRerouted reports whether this host reaches dst by one of the routes that have arrived, or from
@@ -203,7 +216,7 @@ func (s *staleSweep) isRerouted(dst netip.Addr) bool {
 		// The lookup ignores other routing tables, so an arrived route counts unless the main table
 		// has a more specific one.
 		bits, source := bestRoute(s.k, dst)
-		s.rerouted[dst] = longestMatch(s.routes, dst) >= bits || s.arrivals[source] != nil
+		s.rerouted[dst] = longestMatch(s.routes, dst) >= bits || s.isVIP(source)
 	}
 	return s.rerouted[dst]
 }
@@ -224,13 +237,12 @@ func bestRoute(k *kernel.Kernel, dst netip.Addr) (bits int, source netip.Addr) {
 
 // longestMatch returns the length of the longest prefix that contains addr, or -1.
 func longestMatch(prefixes map[netip.Prefix]bool, addr netip.Addr) int {
-	longest := -1
-	for p := range prefixes {
-		if p.Contains(addr) {
-			longest = max(longest, p.Bits())
+	for bits := addr.BitLen(); bits >= 0 && len(prefixes) > 0; bits-- {
+		if prefixes[netip.PrefixFrom(addr, bits).Masked()] {
+			return bits
 		}
 	}
-	return longest
+	return -1
 }
 
 // localClientsAmong returns the open TCP connections from this host and its containers to the VIPs

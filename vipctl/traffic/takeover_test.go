@@ -253,3 +253,48 @@ func TestStandbyFlowsAreTranslatedAfterTakeover(t *testing.T) {
 		t.Error("the entry of a masqueraded flow was deleted, want it left alone")
 	}
 }
+
+// TestWorkingFlowsKeepTheirEntries checks flows that resemble stale ones. Without its entry, a flow
+// is dropped by a stateful firewall, or masqueraded by mistake, if its next packet is a reply.
+func TestWorkingFlowsKeepTheirEntries(t *testing.T) {
+	l := newTakeoverLAN(t)
+	l.addVIPs()
+	l.neighbour.AddAddr(t, "lo", "203.0.113.77/32")
+	command(t, l.host, "ip", "route add default via 192.0.2.9")
+	exchange := func(from, to *nstest.Host, addr string) {
+		var client, server *net.UDPConn
+		at := net.UDPAddrFromAddrPort(netip.AddrPortFrom(ip(addr), 4500))
+		to.Run(t, func() (err error) {
+			server, err = net.ListenUDP("udp", at)
+			return err
+		})
+		from.Run(t, func() (err error) {
+			client, err = net.DialUDP("udp", nil, at)
+			return err
+		})
+		t.Cleanup(func() { client.Close(); server.Close() })
+		must.Do(t, errors.Join(client.SetDeadline(time.Now().Add(long)), server.SetDeadline(time.Now().Add(long))))
+		must.Get(client.Write([]byte("?")))(t)
+		_, peer, err := server.ReadFromUDPAddrPort(make([]byte, 1))
+		must.Do(t, err)
+		must.Get(server.WriteToUDPAddrPort([]byte("!"), peer))(t)
+		must.Get(client.Read(make([]byte, 1)))(t)
+	}
+	exchange(l.neighbour, l.host, "192.0.2.200")
+	exchange(l.host, l.neighbour, "203.0.113.77")
+	l.container.AddAddr(t, "eth0", "fe80::2/64")
+	l.container.WaitForIPv6(t)
+	onOtherLink := dial(t, l.container, listen(t, l.host, "[::]:0"), ip("fe80::1%eth0"))
+	containerAddr := onOtherLink.dialed.LocalAddr().(*net.TCPAddr).IP.String()
+
+	l.endStale(Arrival{
+		Addrs:     []netip.Addr{vip4.Addr(), ip("fe80::1%eth0")},
+		Routes:    []netip.Prefix{netip.MustParsePrefix("0.0.0.0/0")},
+		TakenOver: true,
+	})
+	for _, flow := range [][2]string{{"192.0.2.9", "192.0.2.200"}, {"192.0.2.1", "203.0.113.77"}, {containerAddr, "fe80::1"}} {
+		if !l.isTracked(flow[0], flow[1]) {
+			t.Errorf("the entry of the working flow from %s to %s was deleted, want it left alone", flow[0], flow[1])
+		}
+	}
+}
