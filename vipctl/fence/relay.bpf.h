@@ -35,6 +35,11 @@
 // How long a keepalive or an acknowledged probe is valid, in nanoseconds.
 #define KEEPALIVE_TIMEOUT 4000000000ULL
 
+// How long an expired relay still records new connections, in nanoseconds. A late keepalive revives
+// the relay, and a client may have reconnected from the same port by then. Ten minutes is how long a
+// lost owner keeps its connections by default.
+#define SYN_RECORD_PERIOD 600000000000ULL
+
 // This host's role in relaying the connections of one VIP.
 struct relay_entry {
 	u64 until;             // when relaying ends on this host, in nanoseconds of CLOCK_BOOTTIME

@@ -84,9 +84,9 @@ INLINE bool accept_from_previous_owner(struct relay_entry *relay, const struct f
 	return true;
 }
 
-// record_keepalive extends the relay, unless it serves another host that has sent a keepalive
-// within half of KEEPALIVE_TIMEOUT. After two moves in a row, both previous owners send keepalives
-// until the earlier one has learned of the second move and has reset its connections.
+// record_keepalive extends the relay, unless it serves another host and has more than half of
+// KEEPALIVE_TIMEOUT left. After two moves in a row, both previous owners send keepalives until the
+// earlier one has learned of the second move and has reset its connections.
 INLINE void record_keepalive(struct relay_entry *relay, const struct mac *sender)
 {
 	u64 now = bpf_ktime_get_boot_ns();
@@ -305,11 +305,9 @@ INLINE enum verdict relay_dispatch_from_client(const struct frame *f, const stru
 		return VERDICT_PASS;
 
 	struct relay_entry *relay = lookup_incoming_relay(f, vip, &macs);
-	if (!relay)
+	if (!relay || bpf_ktime_get_boot_ns() >= relay->until + SYN_RECORD_PERIOD)
 		return VERDICT_PASS;
 
-	// SYN packets are recorded even after the relay has expired, because a keepalive revives it. A
-	// client may have reconnected from the same port by then.
 	struct segment segment = read_segment_to_vip(f, &flow);
 	if (is_syn(segment)) {
 		write_flow(&flow, relay->is_previous_owner ? FLOW_NEW | FLOW_REFUSED : FLOW_NEW, NULL);
