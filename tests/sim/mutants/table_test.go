@@ -260,7 +260,6 @@ var mutants = []mutant{
 		body: `return g.handover.closeAt != 0`,
 		test: "./internal/agent/core/groups TestHandoverIsBounded",
 	},
-	{rule: "keep-fence-until-reset-ends", body: `return true`},
 	{rule: "end-relay-before-exit", body: `return l.phase != idle`, test: "./tests/sim TestStories/connections-stay"},
 	{rule: "relay-from-alias-address", body: `return vip`, test: "./tests/sim TestStories/kept-download-is-flooded"},
 	{

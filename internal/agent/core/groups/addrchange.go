@@ -233,7 +233,7 @@ func (g *group) onJoinResult(ev core.EnsureResult) {
 		"epoch", g.lifecycle.epoch, "addresses", core.PlainAddrs(g.installed.joining.addrs))
 	g.announcers.LAN.AddAddrs(g.shared.Now, g.installed.joining.addrs)
 	if !g.def.KeepConnections {
-		g.shared.Emit(g.staleStateRequest(g.installed.joining.addrs))
+		g.shared.Emit(core.EndStaleConnections{Group: g.name, Addrs: g.installed.joining.addrs})
 	}
 	g.conflict = conflict{}
 	g.installed.joining.setAddrs(nil)

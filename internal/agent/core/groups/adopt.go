@@ -13,6 +13,9 @@ func (gs *Groups) onCleanupDone() {
 	inherited := gs.PreviousRun.Finish()
 	for _, g := range gs.table.all() {
 		g.MarkDirty()
+		if g.isOwner() {
+			g.takeover.inheritedEpoch = g.lifecycle.epoch
+		}
 		if leftovers := inherited[g.name]; len(leftovers) > 0 {
 			g.adopt(leftovers)
 		} else {

@@ -199,8 +199,9 @@ func (g *group) mayRelayBeInterrupted() bool {
 	case g.shared.Since(relay.startedAt) <= maxRelayGap:
 		return false
 	}
+	silence := max(maxRelayGap, 2*g.shared.RenewInterval)
 	return !slices.ContainsFunc(g.shared.Nodes(), func(n fsm.Node) bool {
-		return n.ID != g.shared.Self.ID && g.shared.Detector.ReceivedWithin(g.shared.Now, n.ID, maxRelayGap)
+		return n.ID != g.shared.Self.ID && g.shared.Detector.ReceivedWithin(g.shared.Now, n.ID, silence)
 	})
 }
 

@@ -49,9 +49,9 @@ func (g *group) requestRelay() {
 	var previous fsm.InstanceID
 	if g.shouldRelayForPreviousOwner() {
 		// A node that owned the group even earlier may still be sending keepalives, so name the
-		// right one. A lost owner comes first only if that node has no connections left.
-		if source := g.plannedMoveSource().Node; !relay || g.peerKeepsConnections(source) {
-			previous = source
+		// right one. A lost owner comes first only if that node is gone or has no connections left.
+		if source := g.plannedMoveSource(); !relay || g.usesRelay(source) {
+			previous = source.Node
 		}
 		relay = true
 		if wait < 2*relayPollInterval {

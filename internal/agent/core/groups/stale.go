@@ -6,7 +6,6 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
-	"github.com/quorate/quorate/vipctl"
 )
 
 // This file decides which connection state on this host is stale when it begins to serve a group.
@@ -19,16 +18,19 @@ import (
 
 // A takeover describes the start of service that is in progress, or the next one.
 type takeover struct {
-	servedUntil   election.Instant // when this process last stopped serving the group, or zero
-	fromOtherHost bool             // another host may have served the group since this one did
-	openedAt      election.Instant // when the fence was opened; no new connection is older
+	// The assignment that this node already had when the process started, or zero.
+	inheritedEpoch uint64
+	servedUntil    election.Instant // when this process last stopped serving the group, or zero
+	fromOtherHost  bool             // another host may have served the group since this one did
+	openedAt       election.Instant // when the fence was opened; no new connection is older
 }
 
 // noteFenceOpened must be called before the lease for the current assignment counts as confirmed.
 func (g *group) noteFenceOpened() {
 	g.takeover.openedAt = g.shared.Now
 	byRouter := g.vrrp.ExternalAdvertAt != 0 && g.vrrp.ExternalAdvertAt >= g.takeover.servedUntil
-	byNode := !g.shared.Standalone && g.hadOtherOwnerSince(g.lifecycle.confirmedEpoch)
+	servedEpoch := max(g.lifecycle.confirmedEpoch, g.takeover.inheritedEpoch)
+	byNode := !g.shared.Standalone && g.hadOtherOwnerSince(servedEpoch)
 	if byRouter || byNode {
 		g.takeover.fromOtherHost = true
 	}
@@ -50,8 +52,9 @@ func (g *group) hadOtherOwnerSince(epoch uint64) bool {
 		}
 		inHistory = true
 	}
+	// The history overflows when very many groups move at once.
 	a := g.assignment()
-	return !inHistory && a.Epoch > epoch && a.Reason != fsm.ReasonFirstOwner
+	return !inHistory && a.Epoch > epoch && a.Reason != fsm.ReasonFirstOwner && a.Reason != fsm.ReasonConfigChanged
 }
 
 // endStaleConnections is called when this host has begun to serve the whole group, before it
@@ -63,7 +66,10 @@ func (g *group) endStaleConnections() {
 	if adopted || g.def.KeepConnections {
 		return
 	}
-	e := g.staleStateRequest(g.installed.bound)
+	e := core.EndStaleConnections{Group: g.name, Addrs: g.installed.bound}
+	for _, r := range g.def.Routes {
+		e.Routes = append(e.Routes, r.To)
+	}
 	// A real server has working connections to the VIPs, whichever host owns them.
 	e.TakenOver = t.fromOtherHost && !g.canSendWithoutLease()
 	switch relay := &g.lifecycle.relay; {
@@ -82,14 +88,4 @@ func (g *group) endStaleConnections() {
 // without ending its connections, that keep_connections_on_failover still protects them.
 func (g *group) wereResetsWithheld() bool {
 	return len(g.handover.lingering) > 0 && g.shared.Since(g.handover.lingeringSince) < g.def.KeepOnFailover
-}
-
-// staleStateRequest returns a request to delete the conntrack entries that addrs and the group's
-// routes have made stale.
-func (g *group) staleStateRequest(addrs []vipctl.Address) core.EndStaleConnections {
-	e := core.EndStaleConnections{Group: g.name, Addrs: addrs}
-	for _, r := range g.def.Routes {
-		e.Routes = append(e.Routes, r.To)
-	}
-	return e
 }
