@@ -1,14 +1,12 @@
 package relay
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"net"
 	"net/netip"
 	"slices"
-	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -16,12 +14,11 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/vipctl"
-	"github.com/quorate/quorate/vipctl/kernel"
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 	"github.com/quorate/quorate/vipctl/traffic"
 )
 
-// This file holds the methods of Relay that count and reset connections.
+// This file holds the methods of Relay that examine and count connections.
 
 // ResetUnrelayable resets the sockets of vips that could not continue through the node next: those
 // whose client runs on that node or is not routed through the VIP's interface. It is called while
@@ -187,118 +184,4 @@ func (r *Relay) sweep(addrs []netip.Addr, keep func(traffic.Conn) bool) error {
 		return err
 	}
 	return traffic.NATConnections(r.k, addrs, egress, func(c traffic.Conn) { keep(c) })
-}
-
-// StopRelay resets the connections that remain on this host for the addresses, and stops relaying
-// their packets through the new owner. If some cannot be reset, for example on a firewall that
-// tracks a million connections, the new owner resets them once this host stops responding for them.
-//
-// It returns the number of connections that were still open. Before that it waits for the clients
-// to confirm the resets, unless ctx is cancelled. In either case nothing that it has started
-// affects the addresses after a successful return, so this host can serve them again.
-func (r *Relay) StopRelay(ctx context.Context, vips []vipctl.Address) (reset int, err error) {
-	addrs := r.filterParked(vips)
-	batch := r.joinResetBatch(vips)
-	batch.once.Do(func() { r.resetAll(batch) })
-	select {
-	case <-batch.aborted:
-	case <-ctx.Done():
-		// The abort continues for the other VIPs of the batch. It skips those that are unparked,
-		// because the fence then knows no owner to address their packets to.
-	}
-	for _, a := range addrs {
-		reset += batch.counts[a]
-	}
-	return reset, r.unpark(addrs)
-}
-
-// A resetBatch is a set of VIPs whose connections are reset together. After a node is drained,
-// StopRelay is called for hundreds of groups concurrently, and one caller does the work of all that
-// are waiting.
-type resetBatch struct {
-	vips    []vipctl.Address
-	once    sync.Once          // runs resetAll
-	counts  map[netip.Addr]int // the number of connections of each VIP; written by resetAll
-	aborted chan struct{}      // closed when the clients have confirmed the resets, or timed out
-}
-
-// joinResetBatch adds vips to the batch that has not started yet, and returns it.
-func (r *Relay) joinResetBatch(vips []vipctl.Address) *resetBatch {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.nextBatch == nil {
-		r.nextBatch = &resetBatch{counts: map[netip.Addr]int{}, aborted: make(chan struct{})}
-	}
-	r.nextBatch.vips = append(r.nextBatch.vips, vips...)
-	return r.nextBatch
-}
-
-// maxAborted is the maximum number of connections that resetAll probes. More could not be sent
-// within the time limit of traffic.AbortConnections.
-const maxAborted = 1 << 16
-
-// resetAll ends the connections of the batch's parked VIPs on this host, and starts to reset their
-// clients. It is best effort: each caller of StopRelay then unparks its own addresses and reports
-// the result.
-func (r *Relay) resetAll(batch *resetBatch) {
-	r.countMu.Lock()
-	defer r.countMu.Unlock()
-	r.nextCountAt = time.Time{} // invalidate the cached counts
-	r.mu.Lock()
-	r.nextBatch = nil
-	r.mu.Unlock()
-	addrs := r.filterParked(batch.vips)
-	egress, err := r.fence.UplinkFunc()
-	if err != nil || len(addrs) == 0 {
-		close(batch.aborted)
-		return
-	}
-	conns := map[netip.Addr][]traffic.Conn{}
-	total := 0
-	_ = r.sweep(addrs, func(c traffic.Conn) bool {
-		batch.counts[c.Own.Addr()]++
-		total++
-		if total <= maxAborted {
-			conns[c.Own.Addr()] = append(conns[c.Own.Addr()], c)
-		}
-		return true
-	})
-	_, _ = traffic.EndConnections(r.k, addrs, egress)
-	r.stopDelivery(addrs)
-	_ = traffic.DeleteStaleConntrack(r.k, addrs, egress)
-	// The kernel sends no RST for a NAT connection, and a client that has missed data ignores the
-	// RST of a socket. Aborting can take 900 ms, which must not delay other batches.
-	r.aborts.Go(func() {
-		defer close(batch.aborted)
-		_ = forEachLink(batch.vips, func(link string, addrs []netip.Addr) error {
-			return r.abort(link, addrs, conns)
-		})
-	})
-}
-
-// An abortFunc has the signature of traffic.AbortConnections.
-type abortFunc func(*kernel.Kernel, kernel.LinkInfo, []traffic.Conn, func(netip.Addr, []byte) []byte) error
-
-// abort resets the connections of the addresses on one interface through their owner.
-func (r *Relay) abort(name string, addrs []netip.Addr, connsByVIP map[netip.Addr][]traffic.Conn) error {
-	var conns []traffic.Conn
-	for _, a := range addrs {
-		if r.fence.OwnerMAC(a) != nil {
-			conns = append(conns, connsByVIP[a]...)
-		}
-	}
-	if len(conns) == 0 {
-		return nil
-	}
-	link, err := r.k.Link(name)
-	if err != nil {
-		return err
-	}
-	// The owner has stopped relaying if this process was paused for a few seconds.
-	if err := r.sendKeepalives(name, addrs); err != nil {
-		return err
-	}
-	return r.abortConns(r.k, link, conns, func(vip netip.Addr, packet []byte) []byte {
-		return r.fence.RelayFrame(vip, link.MAC, packet)
-	})
 }

@@ -49,7 +49,7 @@ type Relay struct {
 	table int    // routing table ID, derived from the tag because a host can run several clusters
 
 	abortConns abortFunc      // traffic.AbortConnections, except in tests
-	aborts     sync.WaitGroup // the goroutines that call abortConns
+	batches    sync.WaitGroup // the goroutines that call runBatch
 
 	mu            sync.Mutex // guards the fields below
 	peerNamespace *netns.Handle
@@ -392,7 +392,7 @@ func ignoreNotFound(err error) error {
 // Close removes the relay's veth interface and routing rules. The fence must not be removed until
 // Close has succeeded.
 func (r *Relay) Close() error {
-	r.aborts.Wait()
+	r.batches.Wait()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.link == nil {

@@ -74,7 +74,40 @@ func TestInterruptedStopRelay(t *testing.T) {
 	resumeAborts()
 	awaitSignal(t, stayingDone, "the StopRelay that was not interrupted returns")
 	r.expectReset(conns[1:])
-	old.relay.aborts.Wait()
+	old.relay.batches.Wait()
+	r.echo(fresh, "hello")
+}
+
+// TestStopRelayIsInterruptedBeforeReset takes the VIPs back while the old host is still counting its
+// connections, which takes seconds if there are very many. The takeover must not wait for that, and
+// the pending reset must not hit the new connections.
+func TestStopRelayIsInterruptedBeforeReset(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, rigOptions{})
+	old := r.old
+	r.connect(r.client, "a")
+	r.move()
+	r.stopPolling()
+	old.relay.countMu.Lock()
+	finishCounting := sync.OnceFunc(old.relay.countMu.Unlock)
+	defer finishCounting()
+	ctx, interrupt := context.WithCancel(t.Context())
+	interrupt()
+	returned := make(chan struct{})
+	go func() {
+		defer close(returned)
+		_, _ = old.relay.StopRelay(ctx, old.vips()) // filterParked shows a failure
+	}()
+	awaitSignal(t, returned, "the interrupted StopRelay returns")
+	if parked := old.relay.filterParked(old.vips()); len(parked) > 0 {
+		t.Fatalf("after the interrupted StopRelay returned, the parked VIPs = %v, want none", parked)
+	}
+
+	must.Do(t, r.next.fence.SetUntil(rigVIPs, 0))
+	r.serveVIPs(old)
+	fresh := r.connect(r.client, "a")
+	finishCounting()
+	old.relay.batches.Wait()
 	r.echo(fresh, "hello")
 }
 

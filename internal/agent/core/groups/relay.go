@@ -207,8 +207,8 @@ func (g *group) mayRelayBeInterrupted() bool {
 
 // interruptStopRelayIfWaiting shortens the pending core.StopRelay if this node is about to serve
 // the group again, which it must not do before the result (see isAddressInUse). Waiting for the
-// clients to confirm the resets would only prolong the outage, because no owner is left to relay
-// them.
+// resets would only prolong the outage: no owner is left to relay them, and the takeover ends the
+// stale connections anyway.
 func (g *group) interruptStopRelayIfWaiting() {
 	relay := &g.lifecycle.relay
 	if g.lifecycle.phase == waiting && relay.interruptedGen != relay.stopGen {
