@@ -235,6 +235,22 @@ func (fd *FailureDetector) isReachable(now Instant, id fsm.InstanceID, voters Vo
 		!fd.reportsIsolation(now, id, voters)
 }
 
+// isLeaderReachable is like isReachable for the leader. If this node receives from the leader but not
+// from some voter, it assumes that the voter receives from the leader if the leader receives from it.
+// Otherwise voters that each miss a few reports would depose every leader in turn. If the assumption
+// is wrong, the voters that really miss the leader campaign.
+func (fd *FailureDetector) isLeaderReachable(now Instant, leader fsm.InstanceID, voters VoterSet) bool {
+	within := fd.leaderTimeout(leader)
+	receivesFromLeader := func(v fsm.InstanceID) bool {
+		if fd.receivesFrom(now, v, leader, within) {
+			return true
+		}
+		return !fd.deniesReceiving(now, v, leader, within) && fd.receivesFrom(now, fd.self, leader, within) &&
+			fd.receivesFrom(now, leader, v, within)
+	}
+	return voters.MajorityMatches(receivesFromLeader) && !fd.reportsIsolation(now, leader, voters)
+}
+
 // reportsIsolation reports whether node id has recently reported that it receives from no majority
 // of the voters that receive from it. Only those voters can confirm its lease. An empty report, which
 // does not even list the node itself, only means that the node has just started.
@@ -338,7 +354,7 @@ func (fd *FailureDetector) NextCampaign(
 	if !fd.CanDeclareLost(now) || !fd.HasMajorityReports(now, voters) {
 		return 0, false
 	}
-	since, missed := fd.missedSince.update(leader, now, !fd.isReachable(now, leader, voters, fd.leaderTimeout(leader)))
+	since, missed := fd.missedSince.update(leader, now, !fd.isLeaderReachable(now, leader, voters))
 	if !missed {
 		return 0, false
 	}

@@ -47,9 +47,10 @@ func TestLeadershipFindsOnlyEligibleHost(t *testing.T) {
 	for _, pair := range [][2]int{{0, 6}, {1, 6}, {0, 2}, {1, 3}, {3, 4}, {4, 5}} {
 		c.blockPair(pair[0], pair[1])
 	}
-	c.Run(5 * time.Second)
-	if l := c.leader(); l != c.hosts[0] {
-		c.fail("the leader is n%d while the VIP is up and no voter has the best contacts, want n1", l.i+1)
+	for end := c.now + 5*time.Second; c.now < end; c.Run(10 * time.Millisecond) {
+		if c.leader() != c.hosts[0] {
+			c.fail("n1 has lost the leadership while the VIP is up and no voter has the best contacts, want it to lead")
+		}
 	}
 	c.hosts[0].setCarrier(false)
 	c.awaitHolder(c.hosts[6], 7*time.Second)
