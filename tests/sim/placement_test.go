@@ -15,8 +15,9 @@ func TestPlacedByPolicy(t *testing.T) {
 		"check-failed", "drain", "preempt", "apart", "together", "all-fail", "restore", "removed", "joined", "refused")
 }
 
-// TestHold runs simulations in which some groups use on_quorum_loss: hold.
-func TestHold(t *testing.T) { placementRuns(t, (numSeeds()+47)/48, RunHold, "both") }
+// TestHold runs simulations in which some groups use on_quorum_loss: hold. Only about one run in
+// seven has two owners, so the long tier needs 40 runs to cover that reliably.
+func TestHold(t *testing.T) { placementRuns(t, (numSeeds()+11)/12, RunHold, "both") }
 
 // placementRuns is like manyRuns, but the runs together must also cover the given situations.
 func placementRuns(t *testing.T, runs int, run func(seed uint64, trace bool) *Chaos, situations ...string) {
