@@ -46,7 +46,12 @@ func (h Host) EndStaleConnections(requests []core.EndStaleConnections) error {
 }
 
 func toArrival(e core.EndStaleConnections) traffic.Arrival {
-	a := traffic.Arrival{Addrs: core.ZonedAddrs(e.Addrs), Routes: e.Routes, TakenOver: e.TakenOver, StaleNAT: e.StaleNAT}
+	a := traffic.Arrival{
+		Addrs:     core.ZonedAddrs(e.Addrs),
+		Routes:    e.Routes,
+		TakenOver: e.TakenOver,
+		StaleNAT:  e.StaleNAT,
+	}
 	for _, vip := range e.Addrs {
 		a.Networks = append(a.Networks, vip.Prefix)
 	}

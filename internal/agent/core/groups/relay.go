@@ -18,7 +18,7 @@ type relayState struct {
 	// The VIPs that have moved away but still have connections on this host; empty if there are
 	// none.
 	addrs      []vipctl.Address
-	startedAt  election.Instant
+	startedAt  election.Instant // when this host began to keep the connections
 	until      election.Instant // when the remaining connections are reset
 	nextPollAt election.Instant // when to count connections and send the next keepalive
 	connCount  int              // number of connections at the last poll

@@ -72,12 +72,9 @@ func (g *group) endStaleConnections() {
 	}
 	// A real server has working connections to the VIPs, whichever host owns them.
 	e.TakenOver = t.fromOtherHost && !g.canSendWithoutLease()
-	switch relay := &g.lifecycle.relay; {
-	case !e.TakenOver:
-	case len(relay.addrs) > 0:
+	if relay := &g.lifecycle.relay; e.TakenOver && len(relay.addrs) > 0 {
 		e.StaleBefore = relay.interruptedAt
-	case g.wereResetsWithheld():
-	default:
+	} else if e.TakenOver && !g.wereResetsWithheld() {
 		e.StaleBefore = t.openedAt
 		e.StaleNAT = len(g.handover.lingering) > 0
 	}
