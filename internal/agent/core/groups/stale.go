@@ -61,7 +61,7 @@ func (g *group) hadOtherOwnerSince(epoch uint64) bool {
 // forgets the connections that it has kept or spared.
 func (g *group) endStaleConnections() {
 	t := g.takeover
-	g.takeover = takeover{}
+	g.takeover = takeover{inheritedEpoch: t.inheritedEpoch}
 	adopted := t.openedAt == 0 // from the previous run, without an interruption
 	if adopted || g.def.KeepConnections {
 		return

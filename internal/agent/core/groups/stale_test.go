@@ -189,20 +189,23 @@ func TestNothingIsStale(t *testing.T) {
 }
 
 // A crash of the daemon that is not followed by a failover must leave the connections alone, however
-// the node got the group.
+// the node got the group, and even if its lease expires before the voters reply.
 func TestRestartIsNoTakeover(t *testing.T) {
-	r := coretest.NewRestartedNode(t, coretest.Document())
-	for _, owner := range []fsm.InstanceID{r.Other.ID, r.Self.ID} {
-		move := fsm.Assign{Group: "web", Owner: owner, Seen: r.State.Assignments["web"].Epoch, Reason: fsm.ReasonMove}
-		r.State = must.Get(r.State.Apply(r.State.Index+1, 1, fsm.Command{Assign: &move}))(t)
-	}
-	got, _ := staleStateAfter(t, r.SingleNode, func() {
-		r.FinishStartup("eth0")
-		set := election.VoterSet{Term: 1, Index: 2, Voters: []fsm.InstanceID{r.Self.ID}}
-		r.Step(VotersChanged{Log: election.VoterLog{Last: set, LastCommitted: true}})
-		r.Advance(10 * time.Second)
-	})
-	if got != (staleState{}) {
-		t.Errorf("stale after a restart of the owner: %+v, want nothing", got)
+	for name, inherited := range map[string][]netip.Prefix{"expired": nil, "adopted": {coretest.Addr}} {
+		r := coretest.NewRestartedNode(t, coretest.Document(), inherited...)
+		for _, owner := range []fsm.InstanceID{r.Other.ID, r.Self.ID} {
+			move := fsm.Assign{Group: "web", Owner: owner, Seen: r.State.Assignments["web"].Epoch, Reason: fsm.ReasonMove}
+			r.State = must.Get(r.State.Apply(r.State.Index+1, 1, fsm.Command{Assign: &move}))(t)
+		}
+		got, _ := staleStateAfter(t, r.SingleNode, func() {
+			r.FinishStartup("eth0")
+			r.Advance(time.Second)
+			set := election.VoterSet{Term: 1, Index: 2, Voters: []fsm.InstanceID{r.Self.ID}}
+			r.Step(VotersChanged{Log: election.VoterLog{Last: set, LastCommitted: true}})
+			r.Advance(10 * time.Second)
+		})
+		if got != (staleState{}) {
+			t.Errorf("%s lease: stale after a restart of the owner: %+v, want nothing", name, got)
+		}
 	}
 }
