@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/api"
+	"github.com/quorate/quorate/internal/initsys"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/syncx"
@@ -118,7 +119,7 @@ func startFailureError(ctx context.Context, client *api.Client, v nodestatus.VIP
 		outcome = "The group has moved on to " + cmp.Or(v.Owner, "no node")
 	}
 	return fmt.Errorf("the before_active hook of %s failed on %s%s\n%s. Run `quorate status`, and see the hook's "+
-		"output in `journalctl -u quorate` on %[2]s", v.Name, node, humanize.Prefixed(": ", there.StartError), outcome)
+		"output in %s on %[2]s", v.Name, node, humanize.Prefixed(": ", there.StartError), outcome, initsys.Daemon.Log())
 }
 
 // findFailedNode returns the node on which the before_active hook of a group failed last.

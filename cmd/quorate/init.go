@@ -22,6 +22,7 @@ import (
 	"github.com/quorate/quorate/internal/cli/setup"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/host/stale"
+	"github.com/quorate/quorate/internal/initsys"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/termui"
 	"github.com/quorate/quorate/internal/token/jointoken"
@@ -264,7 +265,7 @@ func (o *initOptions) checkAndStartDaemon(cmd *cobra.Command, files setup.Files)
 		r.Notes = append(r.Notes, note)
 	}
 	if err := printCheckReport(cmd, r); err != nil && !r.Starts {
-		return fmt.Errorf("%w; correct the file, then run: systemctl enable --now quorate", err)
+		return fmt.Errorf("%w; correct the file, then %s", err, initsys.Daemon.Enable())
 	}
 	if o.noStart {
 		return nil

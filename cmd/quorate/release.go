@@ -18,6 +18,7 @@ import (
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/host/guard"
 	"github.com/quorate/quorate/internal/host/stale"
+	"github.com/quorate/quorate/internal/initsys"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/termui"
 	"github.com/quorate/quorate/internal/util/humanize"
@@ -70,7 +71,7 @@ so that two hosts cannot use it, and the command fails with instructions.`,
 			r, err := requestRelease(ctx, client)
 			if err == nil && unguard {
 				err = errors.New("--unguard cannot be used while the daemon is running: " +
-					"stop it first (systemctl disable --now quorate)")
+					initsys.Daemon.Disable() + " first")
 			}
 			return r, err
 		},

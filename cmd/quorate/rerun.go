@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/api"
+	"github.com/quorate/quorate/internal/initsys"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/termui"
 	"github.com/quorate/quorate/internal/util/syncx"
@@ -141,6 +142,6 @@ func (r rerunReport) exitError() error {
 	if r.Error == "" {
 		return nil
 	}
-	return fmt.Errorf("the %s hook of %s failed on %s: %s; see its output in `journalctl -u quorate` on %[3]s",
-		r.Hook, r.Group, r.Node, r.Error)
+	return fmt.Errorf("the %s hook of %s failed on %s: %s; see its output in %s on %[3]s",
+		r.Hook, r.Group, r.Node, r.Error, initsys.Daemon.Log())
 }

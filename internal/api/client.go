@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/initsys"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
 )
@@ -254,8 +255,8 @@ func (c *Client) decodeResponse(resp *http.Response, body []byte, out any) (err 
 	v := resp.Header.Get(VersionHeader)
 	otherVersion := v != "" && v != c.version
 	if otherVersion && (err != nil || detail != "") {
-		mismatch = fmt.Sprintf("the daemon is version %s but this command is version %s%s: restart the daemon to "+
-			"run the installed version (systemctl restart quorate)", v, c.version, detail)
+		mismatch = fmt.Sprintf("the daemon is version %s but this command is version %s%s: to switch to the "+
+			"installed version, %s", v, c.version, detail, initsys.Daemon.Restart())
 	}
 	c.versionMismatch.Store(&mismatch)
 	return err
@@ -288,7 +289,7 @@ func (c *Client) wrapConnError(ctx context.Context, timeout time.Duration, err e
 	newError := func(kind error, format string, args ...any) error {
 		return &connError{fmt.Sprintf(format, args...), kind}
 	}
-	const see = "see systemctl status quorate"
+	see := "see " + initsys.Daemon.Status()
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return newError(ErrNoDaemon, "socket %s does not exist: is the daemon running? %s, or select another daemon "+

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quorate/quorate/internal/advice"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/syncx"
@@ -118,9 +117,6 @@ func (v *viewer) sendUpdate(ctx context.Context) error {
 // buildStatus returns the `status` message for st, including its findings and summary.
 func (v *viewer) buildStatus(ctx context.Context, st nodestatus.Status) LiveStatus {
 	found := diagnose.Findings(st)
-	for i := range found {
-		found[i].Advice = advice.Adapt(found[i].Advice)
-	}
 	sum := diagnose.Summarize(st, found)
 	out := LiveStatus{
 		At:              time.Now(),

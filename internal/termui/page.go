@@ -3,8 +3,6 @@ package termui
 import (
 	"fmt"
 	"strings"
-
-	"github.com/quorate/quorate/internal/advice"
 )
 
 // A Page builds output for a Screen line by line.
@@ -16,7 +14,7 @@ type Page struct {
 // StyledLine appends a formatted line in the given style. A line that is too wide for the screen is
 // wrapped, with continuation lines indented by two columns.
 func (p *Page) StyledLine(style Style, format string, args ...any) {
-	p.WriteString(p.Render(style, p.Wrap(advice.Adapt(fmt.Sprintf(format, args...)), "  ")) + "\n")
+	p.WriteString(p.Render(style, p.Wrap(fmt.Sprintf(format, args...), "  ")) + "\n")
 }
 
 // Line is like StyledLine with the Plain style.
@@ -25,7 +23,7 @@ func (p *Page) Line(format string, args ...any) { p.StyledLine(Plain, format, ar
 // HangingLine appends a formatted line. A line that is too wide for the screen is wrapped, with
 // continuation lines prefixed by indent.
 func (p *Page) HangingLine(indent, format string, args ...any) {
-	p.WriteString(p.Wrap(advice.Adapt(fmt.Sprintf(format, args...)), indent) + "\n")
+	p.WriteString(p.Wrap(fmt.Sprintf(format, args...), indent) + "\n")
 }
 
 // Heading appends a blank line and a title.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/internal/host/stale"
+	"github.com/quorate/quorate/internal/initsys"
 	"github.com/quorate/quorate/internal/termui"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/slicesx"
@@ -18,14 +19,15 @@ import (
 // and a suggested fix. requestErr is the error from the failed request. mayBeRunning is true if the
 // daemon may be hung rather than stopped.
 func DaemonDownFinding(requestErr error, mayBeRunning bool, h stale.Report) diagnose.Finding {
+	daemon := initsys.Daemon
 	f := diagnose.Finding{
 		ID:      "daemon",
 		Grade:   diagnose.Outage,
 		Message: requestErr.Error(),
-		Advice:  "systemctl start quorate; to find out why it stopped, see journalctl -u quorate",
+		Advice:  daemon.Start() + "; to find out why it stopped, see " + daemon.Log(),
 	}
 	if mayBeRunning {
-		f.Advice = "see journalctl -u quorate; if it stays unresponsive: systemctl restart quorate. The kernel " +
+		f.Advice = "see " + daemon.Log() + "; if it stays unresponsive, " + daemon.Restart() + ". The kernel " +
 			"blocks its VIPs when the lease expires"
 		return f
 	}
@@ -34,16 +36,16 @@ func DaemonDownFinding(requestErr error, mayBeRunning bool, h stale.Report) diag
 	switch {
 	case h.StartError != "":
 		f.Message = "the daemon is not running and cannot start: " + h.StartError
-		f.Advice = "correct the error, then systemctl start quorate"
+		f.Advice = "correct the error, then " + daemon.Start()
 	case foreign:
 		f.Message = fmt.Sprintf("the daemon is not running, and another program holds %s on %s", a.Address, a.Interface)
-		f.Advice = "if that program is keepalived: systemctl stop keepalived, then systemctl start quorate"
+		f.Advice = "if that program is keepalived, " + initsys.Keepalived.Stop() + ", then " + daemon.Start()
 	case h.ExitError != "":
 		f.Message = "the daemon is not running; it exited with: " + h.ExitError
-		f.Advice = "correct the error, then systemctl start quorate"
+		f.Advice = "correct the error, then " + daemon.Start()
 	}
 	if slices.ContainsFunc(h.Addresses, exposed) {
-		f.Advice = "run quorate release to remove the stale addresses, then systemctl start quorate"
+		f.Advice = "run `quorate release` to remove the stale addresses, then " + daemon.Start()
 	}
 	return f
 }

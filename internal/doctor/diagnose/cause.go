@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/internal/initsys"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/slicesx"
@@ -193,14 +194,14 @@ func linkStateTo(s nodestatus.Status, address string) nodestatus.LinkState {
 // removing the member only if the member cannot come back.
 func unreachableFinding(s nodestatus.Status, m nodestatus.MemberStatus) Finding {
 	name := memberLabel(m, m.Address)
-	service := "quorate"
+	service := initsys.Daemon
 	lostAdvice := "quorate remove " + m.Name
 	if m.Address == s.Witness {
-		service = "quorate-witness"
+		service = initsys.Witness
 		lostAdvice = "see docs/witness.md to replace it"
 	}
-	advice := fmt.Sprintf("check its host and `systemctl status %s` on it, and %s; if it is permanently lost: %s",
-		service, firewallAdvice(m.Address), lostAdvice)
+	advice := fmt.Sprintf("check its host and %s on it, and %s; if it is permanently lost: %s",
+		service.Status(), firewallAdvice(m.Address), lostAdvice)
 	f := newFinding("node-silent", Warning, "node "+name+" is unreachable", advice)
 	if m.Voter && FaultTolerance(s.Members) < 1 {
 		f.Grade = Broken
@@ -220,12 +221,11 @@ func unreachableFinding(s nodestatus.Status, m nodestatus.MemberStatus) Finding 
 		f.Advice = "fix that error on the node; the fence blocks its VIPs in the meantime"
 	case link == nodestatus.LinkClosed:
 		f.Message += ": quorate is not running on it"
-		f.Advice = fmt.Sprintf("run `systemctl start %s` on it (`journalctl -u %[1]s` shows why it exited); if it is running, %s",
-			service, firewallAdvice(m.Address))
+		f.Advice = fmt.Sprintf("%s on it (%s shows why it exited); if it is running, %s",
+			service.Start(), service.Log(), firewallAdvice(m.Address))
 	case link == nodestatus.LinkHung:
 		f.Message += ": its host responds, but quorate does not"
-		f.Advice = fmt.Sprintf("run `systemctl restart %s` on it; `journalctl -u %[1]s` shows its last activity",
-			service)
+		f.Advice = fmt.Sprintf("%s on it; %s shows its last activity", service.Restart(), service.Log())
 	case link == nodestatus.LinkNoReply:
 		f.Message += ": its host does not respond"
 	}

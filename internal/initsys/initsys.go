@@ -1,0 +1,80 @@
+// Package initsys words the advice that depends on the host's init system. Messages are composed
+// from its phrases, so that a host without systemd, such as a container, is not told to run
+// systemctl or journalctl.
+package initsys
+
+import "cmp"
+
+// host describes the host of this process.
+var host struct {
+	withoutSystemd bool
+	daemonLogFile  string
+}
+
+// DisableSystemd selects the phrases for a host without systemd. logFile is the path of the daemon's
+// log, or "" if it is unknown. DisableSystemd must be called before any phrase is used.
+func DisableSystemd(logFile string) {
+	host.withoutSystemd = true
+	host.daemonLogFile = logFile
+}
+
+// A Service is a program that the init system runs.
+type Service struct {
+	unit string // the systemd unit
+	name string // how a sentence refers to the program
+}
+
+var (
+	Daemon     = Service{"quorate", "the daemon"}
+	Witness    = Service{"quorate-witness", "the witness"}
+	Keepalived = Service{"keepalived", "keepalived"}
+)
+
+// Start returns the instruction to start the service.
+func (s Service) Start() string { return s.instruction("start", "start") }
+
+// Stop returns the instruction to stop the service.
+func (s Service) Stop() string { return s.instruction("stop", "stop") }
+
+// Restart returns the instruction to restart the service.
+func (s Service) Restart() string { return s.instruction("restart", "restart") }
+
+// Enable returns the instruction to start the service now and at every boot.
+func (s Service) Enable() string { return s.instruction("enable --now", "start") }
+
+// Disable returns the instruction to stop the service permanently.
+func (s Service) Disable() string { return s.instruction("disable --now", "stop") }
+
+func (s Service) instruction(systemctlArgs, verb string) string {
+	if host.withoutSystemd {
+		return verb + " " + s.name
+	}
+	return "run `systemctl " + systemctlArgs + " " + s.unit + "`"
+}
+
+// Log names the place where the service's log can be read.
+func (s Service) Log() string {
+	if !host.withoutSystemd {
+		return "`journalctl -u " + s.unit + "`"
+	}
+	if s == Daemon {
+		return cmp.Or(host.daemonLogFile, "the daemon's log")
+	}
+	return s.name + "'s log"
+}
+
+// Status names the place that shows whether the service is running.
+func (s Service) Status() string {
+	if host.withoutSystemd {
+		return s.Log()
+	}
+	return "`systemctl status " + s.unit + "`"
+}
+
+// ReplaceKeepalived returns the instruction to switch a host from keepalived to quorate.
+func ReplaceKeepalived() string {
+	if host.withoutSystemd {
+		return "stop keepalived and start the daemon"
+	}
+	return "run: systemctl disable --now keepalived && systemctl enable --now quorate"
+}
