@@ -65,7 +65,7 @@ func TestHeadlineWithoutDaemon(t *testing.T) {
 		checkHeadline(t, configure(t, t.TempDir(), "leese: 1s\n"),
 			"OUTAGE: the daemon is not running and cannot start: ",
 			"leese: unknown key; did you mean lease?",
-			"correct the error, then systemctl start quorate")
+			"correct the error, then run `systemctl start quorate`")
 	})
 	t.Run("no capabilities", func(t *testing.T) {
 		enterNetns(t)
@@ -78,7 +78,7 @@ func TestHeadlineWithoutDaemon(t *testing.T) {
 				err, out)
 		}
 		checkHeadline(t, file, "OUTAGE: the daemon is not running; it exited with: ", "run it as root",
-			"correct the error, then systemctl start quorate")
+			"correct the error, then run `systemctl start quorate`")
 	})
 	t.Run("an address that keepalived holds here", func(t *testing.T) {
 		enterNetns(t)
@@ -91,6 +91,6 @@ func TestHeadlineWithoutDaemon(t *testing.T) {
 		must.Do(t, err)
 		checkHeadline(t, configure(t, t.TempDir(), ""),
 			"OUTAGE: the daemon is not running, and another program holds 10.0.0.200/24 on eth0", "",
-			"if that program is keepalived: systemctl stop keepalived, then systemctl start quorate")
+			"if that program is keepalived, run `systemctl stop keepalived`, then run `systemctl start quorate`")
 	})
 }

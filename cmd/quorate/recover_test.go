@@ -120,7 +120,7 @@ func TestRecoverCommand(t *testing.T) {
 	unlock, err := raftnode.TryLock(filepath.Join(dir, "data"))
 	must.Do(t, err)
 	if code, _, stderr := quorate(t, "recover", "--config", file, "--yes", "n2,n3"); code != exitFailed ||
-		!strings.Contains(stderr, "Only if a majority is permanently lost, stop it") {
+		!strings.Contains(stderr, "Only if a majority is permanently lost, run `systemctl stop quorate`") {
 		t.Errorf("recover while the data directory is locked: exit %d, stderr %q; want exit 1 and advice to stop the daemon",
 			code, stderr)
 	}

@@ -46,8 +46,10 @@ nodes and any further findings. The first word is one of:
 
   OK       all VIPs are up
   WARNING  something needs attention; all VIPs are up, unless a finding says that the node cannot tell
-  OUTAGE   a VIP is down
+  OUTAGE   a VIP is down, or this node has no quorum
   UNSAFE   two hosts may hold the same VIP
+
+A finding that another one explains appears only with --json.
 
 The columns LOCAL-STATE, LEASE, VRRP and SERVICE describe the node on which you run the command,
 not the owner. A standby therefore shows backup. SERVICE appears if a group has a before_active

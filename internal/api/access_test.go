@@ -7,6 +7,8 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"github.com/quorate/quorate/internal/nodestatus"
 )
 
 // TestAccess checks that every route requires the access level that docs/security.md describes.
@@ -73,6 +75,7 @@ func TestHealthCheckOutputIsRedacted(t *testing.T) {
 	st.VIPs[0].FailingReasons = []string{reason, "check net: no answer"}
 	st.VIPs[0].FailingWeighted = []string{reason}
 	st.VIPs[0].Problem = strings.Join(st.VIPs[0].FailingReasons, "; ")
+	st.VIPs[0].ProblemCode = nodestatus.CodeFailing
 	agent := &fakeAgent{Admin: &fakeAdmin{}, status: fixedStatus(st)}
 	w := httptest.NewRecorder()
 	tcp := &handler{

@@ -78,7 +78,7 @@ func (a redactingAgent) Status(ctx context.Context) (nodestatus.Status, error) {
 	for i := range st.VIPs {
 		v := &st.VIPs[i]
 		reasons := redactOutput(v.FailingReasons)
-		if v.Problem == strings.Join(v.FailingReasons, "; ") {
+		if v.ProblemCode == nodestatus.CodeFailing {
 			v.Problem = strings.Join(reasons, "; ")
 		}
 		v.Problem = subprocess.StripOutput(v.Problem)

@@ -119,8 +119,9 @@ func (m *Member) describeAddressBook(s *nodestatus.Status) {
 		}
 	}
 	if others := sortedAddresses(m.keyHolders(st)); len(others) > 1 {
-		s.Problems = append(s.Problems, "`peers` in this node's configuration file lists no other node, so the host "+
-			"could form a second cluster if it lost its data_dir; set: "+
-			strings.TrimSpace(string(config.Render(config.Config{Peers: others}))))
+		s.AddProblem(nodestatus.CodeNoPeers,
+			"`peers` in this node's configuration file lists no other node, so the host "+
+				"could form a second cluster if it lost its data_dir; set: "+
+				strings.TrimSpace(string(config.Render(config.Config{Peers: others}))))
 	}
 }

@@ -225,21 +225,22 @@ func (s *Secrets) claimRotation(step peerlink.RekeyStep) bool {
 func (s *Secrets) Describe(st *nodestatus.Status, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	addProblem := func(text string) { st.Problems = append(st.Problems, text) }
 	if s.reloadErr != nil {
-		addProblem(s.reloadErr.Error())
+		st.AddProblem(nodestatus.CodeSecretsNotReloaded, s.reloadErr.Error())
 	}
 	if len(s.keys) > 1 && now.Sub(s.lastRotationStep) > rotationLockTimeout {
-		addProblem("a key rotation is unfinished, and this node accepts two keys: run `quorate keys rotate` to finish it")
+		st.AddProblem(nodestatus.CodeKeyRotationPending,
+			"a key rotation is unfinished, and this node accepts two keys: run `quorate keys rotate` to finish it")
 	}
 	st.CertificateExpiry = s.creds.NotAfter()
 	if st.CertificateExpiry.IsZero() {
 		return
 	}
 	if err := s.creds.CheckValidity(now); err != nil {
-		addProblem(err.Error())
+		st.AddProblem(nodestatus.CodeCertificateInvalid, err.Error())
 	} else if left := st.CertificateExpiry.Sub(now); left < certExpiryWarning {
-		addProblem(fmt.Sprintf("tls.cert %s expires on %s, after which connections to other nodes fail: replace it",
-			s.tls.Cert, st.CertificateExpiry.Format(time.DateOnly+" 15:04 MST")))
+		st.AddProblem(nodestatus.CodeCertificateExpiring,
+			fmt.Sprintf("tls.cert %s expires on %s, after which connections to other nodes fail: replace it",
+				s.tls.Cert, st.CertificateExpiry.Format(time.DateOnly+" 15:04 MST")))
 	}
 }

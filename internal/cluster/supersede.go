@@ -225,6 +225,6 @@ func sortedAddresses(nodes []fsm.Node) (out []netip.AddrPort) {
 func (d duplicateDetector) describe(s *nodestatus.Status) {
 	if winner := d.supersededBy.Load(); winner != nil && s.State == nodestatus.NodeSuperseded {
 		s.Formation = &nodestatus.FormationStatus{Step: s.State, Reason: d.reason(*winner), Hint: d.remedy(*winner)}
-		s.Problems = append(s.Problems, s.Formation.Reason+"; "+s.Formation.Hint)
+		s.AddProblem(nodestatus.CodeFormation, s.Formation.Reason+"; "+s.Formation.Hint)
 	}
 }

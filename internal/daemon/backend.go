@@ -40,10 +40,7 @@ func (n *node) status(ctx context.Context) (nodestatus.Status, error) {
 	}
 	s.Cluster = cmp.Or(s.Cluster, n.cfg.Cluster)
 	n.describe(&s)
-	// Append these problems, which only repeat other status fields, last. Readers filter them out
-	// again by calling DerivedProblems on the final status, so their call must give the same result
-	// as this one.
-	s.Problems = append(s.Problems, diagnose.DerivedProblems(s)...)
+	s.AppendProblems(diagnose.DerivedProblems(s)...)
 	return s, nil
 }
 

@@ -103,7 +103,7 @@ func (f *bpfFence) describe(s *nodestatus.Status) {
 	s.FenceAttached = f.AttachMode().String()
 	drops, err := f.Drops()
 	if err != nil {
-		s.Problems = append(s.Problems, err.Error())
+		s.AddProblem(nodestatus.CodeFenceUnreadable, err.Error())
 	}
 	s.FenceDrops = cluster.StringKeys(drops)
 }

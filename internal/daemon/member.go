@@ -186,15 +186,15 @@ func (n *memberNode) close() {
 
 func (n *memberNode) describeStatus(s *nodestatus.Status) {
 	n.membership.describeCluster(s)
-	s.Problems = append(s.Problems, n.reloader.lastProblems()...)
+	s.AddProblem(nodestatus.CodeReloadIncomplete, n.reloader.lastProblems()...)
 	// This usually avoids a kernel query, because the last reconciliation has seen the address.
 	if !n.host.RecentlyHadAddress(n.cfg.Address.Addr().WithZone("")) {
 		s.NodeAddressMissing = n.membership.nodeAddressProblem()
 	}
-	s.Problems = append(s.Problems, n.web.Problems()...)
+	s.AddProblem(nodestatus.CodeHTTPDown, n.web.Problems()...)
 	s.Settings = n.membership.blockingSettings()
-	s.Problems = append(s.Problems, n.otherClusters.Problems()...)
-	s.Problems = append(s.Problems, n.bgpProblems()...)
+	s.AddProblem(nodestatus.CodeVIPInTwoClusters, n.otherClusters.Problems()...)
+	s.AddProblem(nodestatus.CodeBGPSessionDown, n.bgpProblems()...)
 	n.membership.describeSecrets(s)
 	n.describeLAN(s)
 	if n.fence != nil {

@@ -74,9 +74,9 @@ func (n *standaloneNode) close() {
 }
 
 func (n *standaloneNode) describeStatus(s *nodestatus.Status) {
-	s.Problems = append(s.Problems, n.reloader.lastProblems()...)
-	s.Problems = append(s.Problems, n.web.Problems()...)
-	s.Problems = append(s.Problems, n.otherClusters.Problems()...)
+	s.AddProblem(nodestatus.CodeReloadIncomplete, n.reloader.lastProblems()...)
+	s.AddProblem(nodestatus.CodeHTTPDown, n.web.Problems()...)
+	s.AddProblem(nodestatus.CodeVIPInTwoClusters, n.otherClusters.Problems()...)
 	n.describeLAN(s)
 }
 

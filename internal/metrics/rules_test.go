@@ -312,7 +312,7 @@ func TestDerivedProblemsAlert(t *testing.T) {
 				})
 			}
 			change(&f.status)
-			f.status.Problems = diagnose.DerivedProblems(f.status) // as the daemon does
+			f.status.AppendProblems(diagnose.DerivedProblems(f.status)...) // as the daemon does
 			scraped := scrape(t, f.metrics())
 			wantLines(t, scraped, "quorate_problems 1", `quorate_findings{grade="warning",id="`+id+`"} 1`)
 			if n := strings.Count(scraped, "\nquorate_findings{"); n != 1 {

@@ -1,11 +1,25 @@
 package nodestatus
 
+// A Subject is what a finding is about: a node, the path from that node to another, or an interface.
+// The zero value stands for the whole cluster.
+type Subject struct {
+	// The node that the finding is about; absent if it is about no single node.
+	Node string `json:"node,omitempty"`
+	// The receiving node, if the finding is about a path between nodes.
+	To string `json:"to,omitempty"`
+	// The network interface that the finding is about.
+	Interface string `json:"device,omitempty"`
+}
+
 // A ReportedFinding is a finding about the cluster or a VIP that only one node can observe, such as
 // an address conflict on the owner. That node sends it to the others, so that every node reaches
 // the same verdict.
 type ReportedFinding struct {
 	// ID of the finding; docs/findings.md lists each one.
 	ID string `json:"id"`
+	// The exact condition; absent if the reporting node runs a release without codes.
+	Code Code `json:"code,omitempty"`
+	Subject
 	// Severity: warning, broken (the next failover would fail), outage or unsafe.
 	Grade   string `json:"grade"`
 	Message string `json:"what"`         // Human-readable description of the finding.

@@ -59,8 +59,15 @@ const (
 // IsServed reports whether any node serves the group.
 func (v *VIPStatus) IsServed() bool { return v.Open || v.State == GroupActive }
 
-// IsDown reports whether the group is not served, as far as the reporting node can tell.
-func (v *VIPStatus) IsDown() bool { return !v.IsServed() && !v.PresumedOpen }
+// IsUnknown reports whether the reporting node cannot tell if a group is served. Without a quorum,
+// the other nodes may have moved the group and may serve it, whichever owner this node last knew.
+func (s *Status) IsUnknown(v *VIPStatus) bool {
+	isolated := !s.Quorum && s.Election != ElectionVRRP
+	return !v.IsServed() && (v.PresumedOpen || isolated)
+}
+
+// IsDown reports whether the reporting node knows that a group is not served.
+func (s *Status) IsDown(v *VIPStatus) bool { return !v.IsServed() && !s.IsUnknown(v) }
 
 // VoterCounts returns the total number of voters and the number of reachable ones.
 func (s *Status) VoterCounts() (total, reachable int) {

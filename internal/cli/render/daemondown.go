@@ -22,6 +22,7 @@ func DaemonDownFinding(requestErr error, mayBeRunning bool, h stale.Report) diag
 	daemon := initsys.Daemon
 	f := diagnose.Finding{
 		ID:      "daemon",
+		Code:    "daemon",
 		Grade:   diagnose.Outage,
 		Message: requestErr.Error(),
 		Advice:  daemon.Start() + "; to find out why it stopped, see " + daemon.Log(),

@@ -37,6 +37,7 @@ func WriteStatus(p *termui.Page, st nodestatus.Status, findings []diagnose.Findi
 		p.WriteString("\n")
 		p.HangingLine("      ", "note: %s", advice)
 	}
+	findings = diagnose.RootCauses(findings)
 	if len(findings) < 2 {
 		return
 	}
@@ -133,13 +134,17 @@ func LeaseStyle(remaining, lease float64) termui.Style {
 }
 
 // GroupStateCell returns the table cell for a group's state on this node. The cell also shows if
-// the group is not served anywhere, is held without a quorum, or has TCP connections that remain on
-// this node after a move and that the new owner relays here.
+// the group is not served or not known to be, fails a health check on its owner, is held without a
+// quorum, or has TCP connections that remain on this node after a move.
 func GroupStateCell(st nodestatus.Status, v nodestatus.VIPStatus) termui.Cell {
 	c := termui.Cell{Text: string(v.State)}
 	switch {
 	case v.Unconfirmed:
 		c = termui.Bad.Cell(c.Text + ", WITHOUT PROOF")
+	case v.OwnerFailing:
+		c = termui.Bad.Cell(c.Text + ", OWNER FAILING")
+	case st.IsUnknown(&v):
+		c = termui.Warn.Cell(c.Text + ", VIP UNKNOWN")
 	case v.State == nodestatus.GroupActive:
 		c.Style = termui.Good
 	case v.State == nodestatus.GroupFault || v.State == nodestatus.GroupUnowned:
@@ -147,7 +152,7 @@ func GroupStateCell(st nodestatus.Status, v nodestatus.VIPStatus) termui.Cell {
 	case st.Election == nodestatus.ElectionVRRP:
 	case diagnose.IsOutranked(v):
 		c.Style = termui.Warn
-	case v.IsDown() && !v.Moving:
+	case st.IsDown(&v) && !v.Moving:
 		c = termui.Bad.Cell(c.Text + ", NOT SERVED")
 	}
 	if old := v.OldConnections; old != nil {

@@ -28,13 +28,12 @@ var mismatchTexts = map[nodestatus.LinkState]struct{ message, advice string }{
 }
 
 // findMismatch looks for peers that this node rejects or is rejected by, a problem that never
-// resolves by itself. It returns the finding and the addresses of those peers, which are nil if
-// there is no mismatch. If several peers mismatch and none is healthy, this node is assumed to be
-// the misconfigured one. In a formed cluster, only unreachable members are considered.
-func findMismatch(s nodestatus.Status) (f Finding, addrs []string) {
+// resolves by itself. If several peers mismatch and none is healthy, this node is assumed to be the
+// misconfigured one. In a formed cluster, only unreachable members are considered.
+func findMismatch(s nodestatus.Status) (f Finding, found bool) {
 	state := nodestatus.LinkState("")
 	healthy := 0
-	var names, clusters []string
+	var members, names, clusters []string
 	for _, l := range s.Links {
 		m, member := slicesx.Find(s.Members, func(m nodestatus.MemberStatus) bool { return m.Address == l.Address })
 		_, refused := mismatchTexts[l.State]
@@ -44,13 +43,13 @@ func findMismatch(s nodestatus.Status) (f Finding, addrs []string) {
 			healthy++
 		case refused && (state == "" || state == l.State):
 			state = l.State
-			addrs = append(addrs, l.Address)
+			members = append(members, m.Name)
 			names = append(names, memberLabel(m, l.Address))
 			clusters = append(clusters, l.Cluster)
 		}
 	}
 	if state == "" {
-		return f, nil
+		return f, false
 	}
 	differs := strings.Join(names, " and ")
 	from := "this node"
@@ -78,7 +77,8 @@ func findMismatch(s nodestatus.Status) (f Finding, addrs []string) {
 	if !s.Quorum {
 		f.Grade = Outage
 	}
-	return f, addrs
+	f.peers = members
+	return f, true
 }
 
 func memberLabel(m nodestatus.MemberStatus, address string) string {
@@ -94,9 +94,9 @@ func unformedFinding(s nodestatus.Status) Finding {
 	switch {
 	case f == nil:
 		return newFinding("quorum", Outage, fmt.Sprintf("the cluster is not formed yet (%s)", s.State),
-			"start quorate on every node in `peers`; each must be reachable once to form the cluster")
+			"start quorate on every node in `peers`; each must be reachable once to form the cluster").withCode(codeNotFormed)
 	case f.AwaitingQuorum:
-		return awaitingQuorumFinding(s)
+		return awaitingQuorumFinding(s).withCode(codeNoQuorum)
 	case f.Step == nodestatus.FormationPhase(election.StepJoin):
 		return newFinding("joining", Warning, "this node is joining its cluster: "+f.Reason,
 			"wait until `quorate members` shows READY yes")
@@ -106,7 +106,7 @@ func unformedFinding(s nodestatus.Status) Finding {
 		f.Step == nodestatus.FormationPhase(election.StepWait) {
 		advice = firewallAdvice(unreachable...) + humanize.Prefixed("; ", advice)
 	}
-	return newFinding("quorum", Outage, "this node has not joined a cluster yet: "+f.Reason, advice)
+	return newFinding("quorum", Outage, "this node has not joined a cluster yet: "+f.Reason, advice).withCode(codeNotFormed)
 }
 
 // addressGoneFinding reports that the node address is no longer configured on the host, so the
@@ -115,7 +115,7 @@ func addressGoneFinding(s nodestatus.Status) Finding {
 	f := newFinding("address-gone", Warning,
 		"this node's address is no longer configured on the host: "+s.NodeAddressMissing,
 		"add the address back to its interface; if the host's address has changed permanently, update `address` in "+
-			"this node's configuration file and restart quorate")
+			"this node's configuration file and restart quorate").about(s.Node)
 	if !s.Quorum {
 		f.Grade = Outage
 	}
@@ -144,7 +144,7 @@ func noQuorumFinding(s nodestatus.Status) Finding {
 	f := newFinding("quorum", Outage,
 		"no quorum: this node cannot reach a majority of voters, so it cannot hold or move VIPs",
 		"start the unreachable nodes, or fix the network to them; "+
-			"if a majority is permanently lost, see `quorate recover --help`")
+			"if a majority is permanently lost, see `quorate recover --help`").withCode(codeNoQuorum)
 	if slices.ContainsFunc(s.VIPs, func(v nodestatus.VIPStatus) bool { return v.Unconfirmed }) {
 		// A group that is held without a quorum has an Unsafe finding. Give the loss of quorum the
 		// same grade, so that the cause sorts before its symptoms.
@@ -202,7 +202,7 @@ func unreachableFinding(s nodestatus.Status, m nodestatus.MemberStatus) Finding 
 	}
 	advice := fmt.Sprintf("check its host and %s on it, and %s; if it is permanently lost: %s",
 		service.Status(), firewallAdvice(m.Address), lostAdvice)
-	f := newFinding("node-silent", Warning, "node "+name+" is unreachable", advice)
+	f := newFinding("node-silent", Warning, "node "+name+" is unreachable", advice).about(m.Name)
 	if m.Voter && FaultTolerance(s.Members) < 1 {
 		f.Grade = Broken
 	}
@@ -212,9 +212,11 @@ func unreachableFinding(s nodestatus.Status, m nodestatus.MemberStatus) Finding 
 		f.Advice = fmt.Sprintf("if the old data_dir is lost, run `quorate remove %s`; the node then rejoins automatically",
 			m.Name)
 	case !m.Voter && m.Version != "": // visible through gossip, but not yet taking part in leases
-		f = newFinding("joining", Warning, "node "+name+" is joining", "wait until `quorate members` shows READY yes")
+		f = newFinding("joining", Warning, "node "+name+" is joining",
+			"wait until `quorate members` shows READY yes").about(m.Name)
 	case m.Indirect:
-		f.Message += " from this node, although a majority of voters reaches it"
+		f.Subject = nodestatus.Subject{Node: s.Node, To: m.Name}
+		f.Message += " from " + s.Node + ", although a majority of voters reaches it"
 		f.Advice = "check the network between the two nodes, and " + firewallAdvice(m.Address)
 	case m.FailureReason != "":
 		f.Message = "quorate fails to start on node " + name + ": " + m.FailureReason

@@ -67,7 +67,7 @@ func TestMostSevereFirst(t *testing.T) {
 			s.Members[1].UnableReason = "its disk is full"
 			s.VIPs[1].Open = false
 		}, Outage,
-			"node n2 is reachable but not operational: its disk is full (and 1 more", "3 of 3"},
+			"node n2 is reachable but not operational: its disk is full; the VIPs of database are down", "3 of 3"},
 		"held without quorum": {func(s *nodestatus.Status) {
 			s.Instance = "1"
 			s.Quorum = false
@@ -80,7 +80,7 @@ func TestMostSevereFirst(t *testing.T) {
 			s.Members[1].Alive = false
 			s.VIPs[1].Open = false
 		}, Outage,
-			"node n2 () is unreachable (and 1 more below)", "2 of 3"},
+			"node n2 () is unreachable; the VIPs of database are down", "2 of 3"},
 		"this node has just started": {func(s *nodestatus.Status) {
 			s.Ready = false
 			s.Leader = ""
@@ -186,12 +186,14 @@ func TestIdenticalGroupFindingsAreMerged(t *testing.T) {
 	}
 	// The group web had an owner before, so its finding differs from that of the new groups.
 	s.VIPs[0].State = nodestatus.GroupUnowned
+	s.VIPs[0].Open = false
 	s.VIPs[0].Epoch = 7
 	s.VIPs[0].Owner = ""
 	want := []Finding{
 		{
 			ID:      "group",
 			Grade:   Outage,
+			Code:    codeUnowned,
 			Group:   "web",
 			Message: "web: the VIP is down: no node owns it",
 			Advice:  "quorate explain web",
@@ -200,13 +202,14 @@ func TestIdenticalGroupFindingsAreMerged(t *testing.T) {
 		{
 			ID:      "group",
 			Grade:   Outage,
+			Code:    codeNeverOwned,
 			Message: "998 of 1000 groups, such as g0: the VIP is down: no owner has been assigned yet",
 			Advice:  batchedAssignmentAdvice,
 			Page:    "docs/findings.md#group",
 		},
 	}
 	equal := func(a, b Finding) bool {
-		a.groups = nil
+		a.Groups = nil
 		return reflect.DeepEqual(a, b)
 	}
 	if got := Findings(s); !slices.EqualFunc(got, want, equal) {

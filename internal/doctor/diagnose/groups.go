@@ -6,7 +6,7 @@ import (
 	"github.com/quorate/quorate/internal/nodestatus"
 )
 
-// maxUnmergedFindings is the number of groups with an identical finding that are still listed
+// maxUnmergedFindings is the number of groups with the same kind of finding that are still listed
 // individually. A cluster can have a thousand groups, so beyond this number the finding is reported
 // once, with a count.
 const maxUnmergedFindings = 8
@@ -20,32 +20,36 @@ const batchedAssignmentAdvice = "check again shortly: hundreds of new groups are
 func allGroupFindings(s nodestatus.Status, total int) (out []Finding) {
 	type kind struct {
 		id      string
+		code    nodestatus.Code
 		grade   Grade
-		message string
+		subject nodestatus.Subject
 	}
 	groupsByKind := map[kind][]string{}
 	var perGroup []Finding
 	for _, v := range s.VIPs {
 		for _, f := range groupFindings(s, v) {
-			k := kind{f.ID, f.Grade, f.Message}
-			groupsByKind[k] = append(groupsByKind[k], v.Name)
-			f.groups = []string{v.Name}
+			k := kind{f.ID, f.Code, f.Grade, f.Subject}
+			// A group has several findings of one kind if, for example, two of its VIPs are claimed.
+			if groups := groupsByKind[k]; len(groups) == 0 || groups[len(groups)-1] != v.Name {
+				groupsByKind[k] = append(groups, v.Name)
+			}
+			f.Groups = []string{v.Name}
 			perGroup = append(perGroup, f)
 		}
 	}
 	for _, f := range perGroup {
-		k := kind{f.ID, f.Grade, f.Message}
-		group := f.groups[0]
+		k := kind{f.ID, f.Code, f.Grade, f.Subject}
+		group := f.Groups[0]
 		switch n := len(groupsByKind[k]); {
 		case n == 0: // already merged into an earlier finding
 			continue
 		case n > maxUnmergedFindings, n > 1 && f.ID == "standby":
 			// When groups have no standby node, the cause is missing nodes rather than any one
 			// group, so "standby" findings are merged even if there are only a few.
-			f.groups = groupsByKind[k]
+			f.Groups = groupsByKind[k]
 			groupsByKind[k] = nil
 			f.Message = fmt.Sprintf("%d of %d groups, such as %s: %s", n, total, group, f.Message)
-			if k.message == noOwnerYet {
+			if f.Code == codeNeverOwned {
 				f.Advice = batchedAssignmentAdvice
 			}
 		default:

@@ -8,25 +8,24 @@ import (
 	"github.com/quorate/quorate/internal/util/humanize"
 )
 
-// hostFindings returns findings for members that are down, impaired or unable to take over. They
-// sort before the findings that they cause. Members whose addresses are in explained already have a
-// finding and are skipped, as is the local node, whose problems are reported in detail elsewhere.
-func hostFindings(s nodestatus.Status, explained []string) (out findingList) {
+// hostFindings returns findings for members that are down, impaired or unable to take over. It
+// skips the local node, whose problems are reported in detail elsewhere.
+func hostFindings(s nodestatus.Status) (out findingList) {
 	for _, m := range s.Members {
 		switch {
-		case m.Name == s.Node && m.Alive, slices.Contains(explained, m.Address):
+		case m.Name == s.Node && m.Alive:
 		case !m.Alive && !isStarting(s):
 			out = append(out, escalateIfOutage(s, m, unreachableFinding(s, m)))
 		case m.Alive && m.UnableReason != "":
 			message := "node " + m.Name + " is reachable but not operational: " + m.UnableReason
 			advice := "run `quorate status` on " + m.Name +
 				" for details, and do not stop another node until this is resolved"
-			out = append(out, escalateIfOutage(s, m, newFinding("node-unable", Warning, message, advice)))
+			out = append(out, escalateIfOutage(s, m, newFinding("node-unable", Warning, message, advice).about(m.Name)))
 		case m.Alive && m.Voter && !m.Ready:
-			out.add("not-ready", Warning, dontStopAdvice, "node %s does not confirm leases yet", m.Name)
+			out.addAbout(m.Name, "not-ready", Warning, dontStopAdvice, "node %s does not confirm leases yet", m.Name)
 		case m.Alive:
 			for _, reason := range slices.Sorted(maps.Keys(m.Ineligible)) {
-				out.add("unfit", Warning, "run `quorate status` on "+m.Name+" for details",
+				out.addAbout(m.Name, "unfit", Warning, "run `quorate status` on "+m.Name+" for details",
 					"node %s is ineligible to take over %s: %s", m.Name, humanize.JoinTruncated(m.Ineligible[reason]),
 					reason)
 			}
@@ -35,11 +34,18 @@ func hostFindings(s nodestatus.Status, explained []string) (out findingList) {
 	return out
 }
 
-// escalateIfOutage raises a finding about m to at least Outage if m owns a group that is not being
-// served, so that the cause sorts before its effect.
+// escalateIfOutage raises a finding about m to at least Outage if m owns groups that are down. The
+// finding then names those groups, because it takes the place of their findings in the text.
 func escalateIfOutage(s nodestatus.Status, m nodestatus.MemberStatus, f Finding) Finding {
-	if slices.ContainsFunc(s.VIPs, func(v nodestatus.VIPStatus) bool { return v.Owner == m.Name && v.IsDown() }) {
+	var down []string
+	for i := range s.VIPs {
+		if v := &s.VIPs[i]; v.Owner == m.Name && s.IsDown(v) {
+			down = append(down, v.Name)
+		}
+	}
+	if len(down) > 0 {
 		f.Grade = max(f.Grade, Outage)
+		f.Message += "; the VIPs of " + humanize.JoinTruncated(down) + " are down"
 	}
 	return f
 }

@@ -45,7 +45,7 @@ func (e hostEvaluator) forInterface(iface string) hostEvaluator {
 
 // addHostFinding adds a finding about the node, or about its interface if one is selected.
 func (e hostEvaluator) addHostFinding(g Grade, id, format string, args ...any) {
-	e.addFinding(g, id, location{node: e.Name, iface: e.iface}, format, args...)
+	e.addFinding(g, id, nodestatus.Subject{Node: e.Name, Interface: e.iface}, format, args...)
 }
 
 // checkHost evaluates the facts that a node reports about itself.

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
@@ -97,7 +98,7 @@ func (e *evaluator) checkClusterPort(from, to *doctor.Facts) {
 func (e *evaluator) checkTCP(from *doctor.Facts, to string, path doctor.PathStats) {
 	e.countCheck("tcp")
 	if path.TCPProblem != "" {
-		e.addFinding(Broken, "tcp", location{node: from.Name, to: to}, "%s cannot connect to %s: %s", from.Name, to,
+		e.addFinding(Broken, "tcp", nodestatus.Subject{Node: from.Name, To: to}, "%s cannot connect to %s: %s", from.Name, to,
 			path.TCPProblem)
 	}
 }
@@ -166,11 +167,11 @@ func (e *evaluator) checkSharedLAN(from, to *doctor.Facts, out, in doctor.Interf
 	require := func(id, format string, passed bool, args ...any) {
 		e.countCheck(id)
 		if !passed {
-			e.addFinding(Broken, id, location{from.Name, to.Name, in.Name}, format, args...)
+			e.addFinding(Broken, id, nodestatus.Subject{from.Name, to.Name, in.Name}, format, args...)
 		}
 	}
 	if from.Instance < to.Instance && out.MTU != in.MTU {
-		e.addFinding(Warning, "mtu-differs", location{from.Name, to.Name, in.Name},
+		e.addFinding(Warning, "mtu-differs", nodestatus.Subject{from.Name, to.Name, in.Name},
 			"%s on %s has MTU %d, but %s on %s has MTU %d", out.Name, from.Name, out.MTU, in.Name, to.Name, in.MTU)
 	}
 	require("lan", "broadcasts from %s do not reach %s", arrived(doctor.Broadcast), from.Name, to.Name)
@@ -221,7 +222,7 @@ func (e *evaluator) checkNeighborUpdates(from, to *doctor.Facts, in doctor.Inter
 			if !update.IPv6 && in.Sysctls["drop_gratuitous_arp"] == 1 {
 				because = ": drop_gratuitous_arp is 1 on that node"
 			}
-			e.addFinding(Broken, id, location{from.Name, to.Name, in.Name},
+			e.addFinding(Broken, id, nodestatus.Subject{from.Name, to.Name, in.Name},
 				"%s from %s does not update the neighbour entry on %s%s", what, from.Name, to.Name, because)
 		}
 	}

@@ -10,17 +10,18 @@ import (
 // noStandbyReasons lists why a node may be unable to take over a group.
 const noStandbyReasons = "every other node is drained, unreachable, ineligible, a witness, or has priority 0"
 
-// DerivedProblems returns the entries of Status.Problems that repeat other fields of the status:
-// one for each host setting that blocks clients, one for a file with unapplied edits, and one for
-// all groups without a standby. The daemon appends them because scripts read .problems and alert
-// rules read quorate_problems.
-func DerivedProblems(s nodestatus.Status) []string {
-	var problems []string
+// DerivedProblems returns the problems that repeat other fields of the status: one for each host
+// setting that blocks clients, one for a file with unapplied edits, and one for all groups without a
+// standby. The daemon appends them to the status.
+func DerivedProblems(s nodestatus.Status) (problems []nodestatus.Problem) {
+	add := func(code nodestatus.Code, message string) {
+		problems = append(problems, nodestatus.Problem{Code: code, Message: message})
+	}
 	for _, setting := range s.Settings {
-		problems = append(problems, setting.Description+": "+setting.Hint)
+		add(nodestatus.CodeHostSetting, setting.Description+": "+setting.Hint)
 	}
 	if s.UnappliedFile != nil {
-		problems = append(problems, DescribeUnappliedFile(s.UnappliedFile))
+		add(nodestatus.CodeNotApplied, DescribeUnappliedFile(s.UnappliedFile))
 	}
 	var groups []string
 	for _, v := range s.VIPs {
@@ -29,17 +30,29 @@ func DerivedProblems(s nodestatus.Status) []string {
 		}
 	}
 	if len(groups) > 0 {
-		problems = append(problems,
+		add(nodestatus.CodeNoStandby,
 			"no other node can take over "+humanize.JoinTruncated(groups)+" if the owner fails: "+noStandbyReasons)
 	}
 	return problems
 }
 
-// PrimaryProblems returns Status.Problems without the DerivedProblems. Those have findings with
-// their own ids, and would otherwise be reported a second time under the id "problem".
-func PrimaryProblems(s nodestatus.Status) []string {
-	derived := DerivedProblems(s)
-	return slices.DeleteFunc(slices.Clone(s.Problems), func(p string) bool { return slices.Contains(derived, p) })
+// PrimaryProblems returns the node's problems, except for those that repeat another field of the
+// status. Those fields have findings with their own ids.
+func PrimaryProblems(s nodestatus.Status) []nodestatus.Problem {
+	if len(s.ProblemDetails) != len(s.Problems) {
+		return releasedProblems(s)
+	}
+	return slices.DeleteFunc(slices.Clone(s.ProblemDetails), nodestatus.Problem.RepeatsField)
+}
+
+// problemFinding returns the finding for a problem of the named node.
+func problemFinding(node string, p nodestatus.Problem) Finding {
+	f := newFinding("problem", Warning, p.Message, "").withCode(p.Code).about(node)
+	if p.Group != "" {
+		f.Group = p.Group
+		f.Groups = []string{p.Group}
+	}
+	return f
 }
 
 // lacksStandby reports whether no other node could take over the group. A node without quorum

@@ -34,19 +34,22 @@ func TestDerivedProblems(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := healthyStatus()
-			s.Problems = []string{"the disk is full"}
+			s.AddProblem(nodestatus.CodeDiskFailed, "the disk is full")
 			tc.change(&s)
-			derived := DerivedProblems(s)
-			if !slices.EqualFunc(derived, tc.want, strings.HasPrefix) {
+			want := Findings(s)
+			s.AppendProblems(DerivedProblems(s)...)
+			if derived := s.Problems[1:]; !slices.EqualFunc(derived, tc.want, strings.HasPrefix) {
 				t.Errorf("DerivedProblems = %q, want prefixes %q", derived, tc.want)
 			}
-			want := Findings(s)
-			s.Problems = append(s.Problems, derived...)
 			if got := Findings(s); !reflect.DeepEqual(got, want) {
 				t.Errorf("Findings() after adding the derived problems = %+v, want them unchanged: %+v", got, want)
 			}
-			if got := PrimaryProblems(s); !slices.Equal(got, []string{"the disk is full"}) {
-				t.Errorf("PrimaryProblems() = %q, want only \"the disk is full\"", got)
+			if got := PrimaryProblems(s); !slices.Equal(got, s.ProblemDetails[:1]) {
+				t.Errorf("PrimaryProblems() = %q, want only the full disk", got)
+			}
+			s.ProblemDetails = nil
+			if got := PrimaryProblems(s); len(got) != 1 || got[0].Message != "the disk is full" {
+				t.Errorf("PrimaryProblems(status of a released daemon) = %q, want only the full disk", got)
 			}
 		})
 	}

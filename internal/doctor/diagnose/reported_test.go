@@ -222,3 +222,42 @@ func TestBlockedPortIsNamed(t *testing.T) {
 		}
 	}
 }
+
+// TestOwnerReportIsNotHiddenByStandby fails a health check on two nodes. The standby must lead with
+// the owner's failure and its details, also if the owner runs a release whose reports have no codes.
+func TestOwnerReportIsNotHiddenByStandby(t *testing.T) {
+	owner, standby := ownerAndStandby()
+	for _, s := range []nodestatus.Status{owner, standby} {
+		s.VIPs[0].OwnerFailing = true
+		s.VIPs[0].Failing = true
+		s.VIPs[0].FailingReasons = []string{"refused by " + s.Node}
+	}
+	for name, reports := range map[string][]nodestatus.ReportedFinding{
+		"current": FindingsToReport(owner),
+		"released": {
+			{ID: "check", Grade: "warning", Message: "refused by this node", Group: "web", GroupCount: 1, Open: true},
+		},
+	} {
+		standby.Members[0].Findings = reports
+		got := Findings(standby)
+		want := []string{"owner-failing@n1", "check@n3"}
+		if !slices.Equal(describeFindings(got), want) || !strings.Contains(got[0].Message, "refused by n1") {
+			t.Errorf("Findings() with a %s owner = %+v, want %q with the owner's reason", name, got, want)
+		}
+	}
+}
+
+// TestReportsAreMergedBySubject checks that the same fault on two hosts stays two findings, and that
+// a finding about the whole cluster is listed once.
+func TestReportsAreMergedBySubject(t *testing.T) {
+	owner, standby := ownerAndStandby()
+	for _, s := range []*nodestatus.Status{&owner, &standby} {
+		s.Settings = []nodestatus.SettingStatus{{ID: "rp-filter"}}
+		s.Fence = nodestatus.FenceLifetime
+	}
+	standby.Members[0].Findings = FindingsToReport(owner)
+	want := []string{"rp-filter@n3", "rp-filter@n1", "fence"}
+	if got := describeFindings(Findings(standby)); !slices.Equal(got, want) {
+		t.Errorf("Findings() = %q, want %q", got, want)
+	}
+}

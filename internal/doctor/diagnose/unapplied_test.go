@@ -39,7 +39,7 @@ func TestFindingsOnEveryNode(t *testing.T) {
 	n1.UnappliedFile = &nodestatus.UnappliedFile{Path: "quorate.yaml", Hint: "apply it"}
 	n1.VIPs[0].HookFailure = "exit status 1"
 	n2.VIPs[0].HookFailure = "exit status 1"
-	n1.Problems = DerivedProblems(n1)
+	n1.AppendProblems(DerivedProblems(n1)...)
 	if len(n1.Problems) != 1 || !strings.HasSuffix(n1.Problems[0], "are not active: apply it") {
 		t.Errorf("DerivedProblems(status with an unapplied file) = %q, want one ending in \"are not active: apply it\"",
 			n1.Problems)

@@ -82,7 +82,7 @@ func TestUnableVoter(t *testing.T) {
 	if got := FaultTolerance(restarted); got != 0 {
 		t.Errorf("FaultTolerance(three voters, one not confirming leases yet) = %d, want 0", got)
 	}
-	if f := hostFindings(s, nil); len(f) != 1 || f[0].Grade != Warning ||
+	if f := hostFindings(s); len(f) != 1 || f[0].Grade != Warning ||
 		!strings.Contains(f[0].Message, "node 2 is reachable but not operational: it receives no packets") {
 		t.Errorf("hostFindings() = %+v, want one warning that node 2 is reachable but not operational, with the reason",
 			f)
@@ -114,12 +114,17 @@ func TestWaitReason(t *testing.T) {
 		"another node is not a voter yet": {3, func(s *nodestatus.Status) { s.Members[2].Voter = false }, "the vote of 3"},
 		"another node is not operational": {5, func(s *nodestatus.Status) { s.Members[2].UnableReason = "its disk is full" },
 			"the vote of 3"},
-		"one of three is unreachable": {3, func(s *nodestatus.Status) { s.Members[2].Alive = false }, "unreachable"},
-		"one of five is unreachable":  {5, func(s *nodestatus.Status) { s.Members[2].Alive = false }, ""},
-		"an eighth node has no vote":  {8, func(s *nodestatus.Status) { s.Members[7].Voter = false }, ""},
-		"the witness has not joined":  {2, func(s *nodestatus.Status) { s.Witness = "198.51.100.7:7950" }, "witness"},
-		"no cluster":                  {3, func(s *nodestatus.Status) { s.ClusterID = "" }, "not formed"},
-		"routers":                     {0, func(s *nodestatus.Status) { s.Election = nodestatus.ElectionVRRP }, ""},
+		"one of three is unreachable":    {3, func(s *nodestatus.Status) { s.Members[2].Alive = false }, "unreachable"},
+		"one of five is unreachable":     {5, func(s *nodestatus.Status) { s.Members[2].Alive = false }, ""},
+		"an eighth node has no vote":     {8, func(s *nodestatus.Status) { s.Members[7].Voter = false }, ""},
+		"the witness has not joined":     {2, func(s *nodestatus.Status) { s.Witness = "198.51.100.7:7950" }, "witness"},
+		"two of three configured nodes":  {2, func(s *nodestatus.Status) { s.ConfiguredNodes = 3 }, "names 3 nodes"},
+		"one of three configured nodes":  {1, func(s *nodestatus.Status) { s.ConfiguredNodes = 3 }, "names 3 nodes"},
+		"one of two configured nodes":    {1, func(s *nodestatus.Status) { s.ConfiguredNodes = 2 }, ""},
+		"three of five configured nodes": {3, func(s *nodestatus.Status) { s.ConfiguredNodes = 5 }, ""},
+		"a successor is missing":         {4, func(s *nodestatus.Status) { s.AwaitedSuccessors = []string{"5"} }, "removed 5"},
+		"no cluster":                     {3, func(s *nodestatus.Status) { s.ClusterID = "" }, "not formed"},
+		"routers":                        {0, func(s *nodestatus.Status) { s.Election = nodestatus.ElectionVRRP }, ""},
 	} {
 		s := nodestatus.Status{ClusterID: "fedc", Node: "1", Ready: true, Members: voters(tc.voters)}
 		tc.change(&s)

@@ -160,7 +160,8 @@ func wantHealthy(t *testing.T, doc fsm.Document, statuses []nodestatus.Status) {
 	owners := map[string]int{}
 	for _, s := range statuses {
 		findings := diagnose.Findings(s)
-		problems := slices.Concat(s.Problems, diagnose.DerivedProblems(s))
+		s.AppendProblems(diagnose.DerivedProblems(s)...)
+		problems := s.Problems
 		for _, v := range s.VIPs {
 			if v.Problem != "" {
 				problems = append(problems, v.Problem)

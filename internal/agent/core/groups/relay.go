@@ -7,6 +7,7 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/vipctl"
 )
 
@@ -248,8 +249,8 @@ func (gs *Groups) onRelayStopped(ev core.RelayStopped) {
 	if g == nil || g.lifecycle.relay.stopGen != ev.Gen {
 		return
 	}
-	gs.shared.SetProblem("cannot end the kept connections of "+ev.Group+"; the fence stays in place until that succeeds",
-		ev.Err)
+	gs.shared.SetGroupProblem(nodestatus.CodeConnectionsNotEnded, ev.Group,
+		"cannot end the kept connections of "+ev.Group+"; the fence stays in place until that succeeds", ev.Err)
 	g.keptConnsReset += ev.Reset
 	if ev.Err == nil {
 		g.LogForGroup(core.Info, "stopped keeping connections on this host", "reset", ev.Reset)

@@ -13,6 +13,7 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/slicesx"
 	"github.com/quorate/quorate/vipctl"
 )
@@ -136,7 +137,8 @@ func (c *Cleanup) OnEnsureResult(ev core.EnsureResult) (clean bool) {
 		return false
 	}
 	c.gen = 0
-	c.shared.SetProblem("failed to remove stale addresses from previous run; this node cannot hold VIPs until they are removed",
+	c.shared.SetProblem(nodestatus.CodeCleanupFailed,
+		"failed to remove stale addresses from previous run; this node cannot hold VIPs until they are removed",
 		ev.Err)
 	if !ev.RemovalConfirmed() {
 		c.RetryAt = c.shared.Now.Add(cleanupRetryInterval)

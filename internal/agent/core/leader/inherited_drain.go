@@ -2,7 +2,6 @@ package leader
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
@@ -28,7 +27,7 @@ func lacksInheritedDrain(st *fsm.State, n fsm.Node) bool {
 		case !n.Replaces(old):
 		case e.Kind == fsm.EventJoined:
 			return false // older predecessors have passed their drains to this one
-		case e.Kind == fsm.EventRemoved && strings.HasPrefix(e.By, core.AutoRejoinRequester):
+		case core.IsAutomaticRemoval(e):
 			if endsDrained(st.Events[:i], old.ID) {
 				return true
 			}

@@ -1,0 +1,140 @@
+package diagnose
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/util/humanize"
+	"github.com/quorate/quorate/internal/util/slicesx"
+)
+
+// describeFindings formats each finding as CODE@NODE<CAUSE.
+func describeFindings(all []Finding) []string {
+	return slicesx.Map(all, func(f Finding) string {
+		text := string(f.Code) + humanize.Prefixed("@", f.Node)
+		for _, cause := range f.CausedBy {
+			text += "<" + string(cause)
+		}
+		return text
+	})
+}
+
+// isolate makes the reporting node of a healthyStatus lose contact with the others.
+func isolate(s *nodestatus.Status) {
+	s.Quorum = false
+	s.Members[1].Alive = false
+	s.Members[2].Alive = false
+	s.VIPs[0].State = nodestatus.GroupWaiting
+	s.VIPs[0].Open = false
+	s.VIPs[1].Open = false
+}
+
+// incidents are changes to a healthyStatus, with the findings that they must cause, in order.
+var incidents = map[string]struct {
+	change func(*nodestatus.Status)
+	want   []string
+}{
+	"this node is isolated": {isolate, []string{
+		"no-quorum", "vip-unknown@n1<no-quorum", "vip-unknown@n1<no-quorum", "node-silent@n2", "node-silent@n3",
+	}},
+	"the node address is gone": {func(s *nodestatus.Status) {
+		isolate(s)
+		s.NodeAddressMissing = "not an address of this host"
+	}, []string{
+		"address-gone@n1", "no-quorum<address-gone", "vip-unknown@n1<no-quorum", "vip-unknown@n1<no-quorum",
+		"node-silent@n2<address-gone", "node-silent@n3<address-gone",
+	}},
+	"one node has another key, and one is down": {func(s *nodestatus.Status) {
+		isolate(s)
+		s.Members[2].Address = "10.0.0.3:7950"
+		s.Links = []nodestatus.LinkStatus{{Address: "10.0.0.3:7950", State: "other-key"}}
+	}, []string{
+		"other-key", "no-quorum<other-key", "vip-unknown@n1<no-quorum", "vip-unknown@n1<no-quorum",
+		"node-silent@n2", "node-silent@n3<other-key",
+	}},
+	"an owner is down": {func(s *nodestatus.Status) {
+		s.Members[1].Alive = false
+		s.VIPs[1].Open = false
+	}, []string{"node-silent@n2", "owner-not-serving@n2<node-silent"}},
+	"a group is down, and so is an unrelated node": {func(s *nodestatus.Status) {
+		s.Members[2].Alive = false
+		s.VIPs[1].Open = false
+	}, []string{"owner-not-serving@n2", "node-silent@n3"}},
+	"the disk is full": {func(s *nodestatus.Status) {
+		s.Ready = false
+		s.AddProblem(nodestatus.CodeLeaseBoundNotSaved, "no space")
+		s.AddProblem(nodestatus.CodeDiskFailed, "no space")
+	}, []string{"disk-failed@n1", "lease-bound-not-saved@n1<disk-failed", "not-ready@n1<disk-failed"}},
+	"the service fails on the owner and on this node, and a node is down": {func(s *nodestatus.Status) {
+		s.Members[2].Alive = false
+		v := &s.VIPs[1]
+		v.OwnerFailing = true
+		v.Failing = true
+		v.FailingReasons = []string{"check sql: refused"}
+		v.Problem = "a sentence that differs from the reasons"
+		v.ProblemCode = nodestatus.CodeFailing
+	}, []string{"owner-failing@n2", "node-silent@n3", "check@n1"}},
+	"a setting explains only the owner's own unanswered VIP": {func(s *nodestatus.Status) {
+		s.VIPs[0].Addresses = []string{"10.0.0.200/24"}
+		s.VIPs[0].Unanswered = []string{"n3"}
+		s.VIPs[1].Unanswered = []string{"n3"}
+		s.Settings = []nodestatus.SettingStatus{{ID: "arp-ignore", Addresses: []string{"10.0.0.200"}}}
+	}, []string{"arp-ignore@n1", "unanswered@n2", "unanswered@n1<arp-ignore"}},
+	"a setting for another VIP does not hide an outage": {func(s *nodestatus.Status) {
+		s.VIPs[0].Unanswered = []string{"n3"}
+		s.Settings = []nodestatus.SettingStatus{{ID: "arp-ignore", Addresses: []string{"10.0.0.201"}}}
+	}, []string{"unanswered@n1", "arp-ignore@n1"}},
+	"an automatic removal leaves two of three voters": {func(s *nodestatus.Status) {
+		s.Members[2].Voter = false
+		s.Members[2].Alive = false
+		s.ConfiguredNodes = 3
+		s.AwaitedSuccessors = []string{"n4"}
+	}, []string{"successor-missing", "node-silent@n3", "voters-missing<successor-missing"}},
+}
+
+func TestCausesAndOrder(t *testing.T) {
+	for name, tc := range incidents {
+		s := healthyStatus()
+		tc.change(&s)
+		if got := describeFindings(Findings(s)); !slices.Equal(got, tc.want) {
+			t.Errorf("%s: Findings() = %q, want %q", name, got, tc.want)
+		}
+	}
+}
+
+// TestHeadlineJustifiesVerdict combines the incidents in pairs. The first finding must have the
+// verdict's grade, and every cause must come before its effects.
+func TestHeadlineJustifiesVerdict(t *testing.T) {
+	for firstName, first := range incidents {
+		for secondName, second := range incidents {
+			s := healthyStatus()
+			first.change(&s)
+			second.change(&s)
+			all := Findings(s)
+			if got, want := all[0].Grade.verdict(), WorstGrade(all); got != want {
+				t.Errorf("%s, and %s: the first finding has grade %s, want %s", firstName, secondName, got, want)
+			}
+			for i, f := range all {
+				isCause := func(c Finding) bool { return slices.Contains(f.CausedBy, c.Code) }
+				if len(f.CausedBy) > 0 && !slices.ContainsFunc(all[:i], isCause) {
+					t.Errorf("%s, and %s: Findings() = %q, want %s after its cause",
+						firstName, secondName, describeFindings(all), f.Code)
+				}
+			}
+		}
+	}
+}
+
+// TestExplanationsHaveNoCycle guards against findings that hide each other.
+func TestExplanationsHaveNoCycle(t *testing.T) {
+	var causes codes
+	for _, e := range explanations {
+		causes = append(causes, e.causes...)
+		for _, effect := range e.effects {
+			if slices.Contains(causes, effect) {
+				t.Errorf("%s is an effect of %q after it was a cause, want its causes listed first", effect, e.causes)
+			}
+		}
+	}
+}

@@ -1,0 +1,209 @@
+package diagnose
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/util/humanize"
+)
+
+// IsOutranked reports whether the group is not being held because a VRRP router outside the cluster
+// takes precedence.
+func IsOutranked(v nodestatus.VIPStatus) bool {
+	return v.Problem != "" && v.VRRP != nil &&
+		slices.ContainsFunc(v.VRRP.Routers, func(r nodestatus.RouterStatus) bool {
+			return r.Outranked != nil && !r.Alarm
+		})
+}
+
+// isContested reports whether this node serves the group even though a VRRP router outside the
+// cluster takes precedence.
+func isContested(v nodestatus.VIPStatus) bool {
+	return v.VRRP != nil && slices.ContainsFunc(v.VRRP.Routers, func(r nodestatus.RouterStatus) bool { return r.Alarm })
+}
+
+// explainAdvice refers the operator to the explanation of a group's placement.
+func explainAdvice(v *nodestatus.VIPStatus) string { return "quorate explain " + v.Name }
+
+// groupFindings returns the findings for one group; their messages omit the group's name.
+// v.Problem, the group's problem on the reporting node, becomes a finding of its own unless a more
+// specific finding covers it.
+func groupFindings(s nodestatus.Status, v nodestatus.VIPStatus) []Finding {
+	if v.Problem != "" && v.ProblemCode == "" {
+		v.ProblemCode = releasedProblemCode(&v)
+	}
+	problem := newFinding("group", Warning, v.Problem, explainAdvice(&v)).withCode(v.ProblemCode).about(s.Node)
+	covered := v.ProblemCode == nodestatus.CodeFailing || v.ProblemCode == nodestatus.CodeAddressClaimed
+	var out findingList
+	switch {
+	case s.Election == nodestatus.ElectionVRRP:
+		// With plain VRRP, this node cannot know which other hosts serve the group.
+		problem.Advice = "quorate vrrp"
+		if v.State == nodestatus.GroupFault {
+			problem.Grade = Outage
+		}
+	case v.Unconfirmed:
+		problem = newFinding("without-proof", Unsafe, v.Problem, "restore the network to the other nodes; this is "+
+			"the behaviour that on_quorum_loss: hold configures").about(s.Node).formerly("group")
+	case IsOutranked(v):
+		// A VRRP router outside the cluster takes precedence, so no node serves the group.
+		problem = newFinding("outranked", Warning, v.Problem, "quorate vrrp").formerly("group")
+	case v.Conflict != nil:
+		out = append(out, addressTakenFinding(s, &v))
+		covered = true
+	case s.IsUnknown(&v):
+		out = append(out, unknownStateFinding(s))
+	case s.IsDown(&v) && !v.Moving:
+		f := downFinding(s, &v)
+		covered = covered || f.Code == codeOwnerNotServing && f.Node == s.Node
+		out = append(out, f)
+	}
+	out = slices.Concat(out, conflictFindings(s, &v), hookFindings(s, v), reachabilityFindings(s, &v))
+	if v.Problem != "" && !covered {
+		out = append(out, problem)
+	}
+	out = append(out, healthCheckFindings(s, &v, problem.Grade, problem.Advice)...)
+	if lacksStandby(s, v) {
+		out.add("standby", Broken, explainAdvice(&v),
+			"no standby: no other node can take over if %s fails: %s", v.Owner, noStandbyReasons)
+	}
+	return out
+}
+
+// addressTakenFinding reports that another host uses a VIP, which keeps this node from holding it.
+func addressTakenFinding(s nodestatus.Status, v *nodestatus.VIPStatus) Finding {
+	c := v.Conflict
+	message := fmt.Sprintf("another host (%s) is using %s, so %s does not hold the VIP", c.MAC, c.Address, s.Node)
+	f := newFinding("duplicate-address", Warning, message, removeAddressAdvice(c.Address, c.MAC))
+	if !v.Open {
+		f.Grade = Outage
+	}
+	return f.formerly("group")
+}
+
+// unknownStateFinding reports that this node cannot tell whether a group is served. Without a quorum
+// that counts as an outage, because the other nodes may just as well be down.
+func unknownStateFinding(s nodestatus.Status) Finding {
+	grade := Warning
+	reason := "the owner's reports do not arrive there"
+	if !s.Quorum {
+		grade = Outage
+		reason = "the node has no quorum"
+	}
+	message := s.Node + " cannot tell whether the VIP is up: " + reason
+	f := newFinding("group", grade, message, "run `quorate status` on the other nodes")
+	return f.withCode(codeVIPUnknown).about(s.Node)
+}
+
+// downFinding explains why a group is not served.
+func downFinding(s nodestatus.Status, v *nodestatus.VIPStatus) Finding {
+	down := func(code nodestatus.Code, reason string) Finding {
+		return newFinding("group", Outage, "the VIP is down: "+reason, explainAdvice(v)).withCode(code).about(v.Owner)
+	}
+	switch {
+	case v.WaitingFor != "":
+		return startWaitFinding(v)
+	case v.StartFailed:
+		return startFailedFinding(s, v)
+	case v.New:
+		return newFinding("group", Warning, "the group is new, and its first owner is about to bring it up",
+			"check again in a second").withCode(codeNewGroup)
+	case v.State == nodestatus.GroupUnowned && v.Epoch == 0:
+		return down(codeNeverOwned, "no owner has been assigned yet")
+	case v.State == nodestatus.GroupUnowned:
+		return down(codeUnowned, "no node owns it")
+	}
+	f := down(codeOwnerNotServing, "its owner "+v.Owner+" has not brought it up")
+	if v.Owner == s.Node {
+		f.Message += humanize.Prefixed(": ", v.Problem)
+		return f
+	}
+	f.inferred = true
+	f.Advice = fmt.Sprintf("run `quorate status` on %s for details, or `%s`", v.Owner, explainAdvice(v))
+	if len(v.OtherRole) > 0 {
+		f.Message += ", and nodes in another role cannot take over (check " + humanize.Join(v.OtherRole) + ")"
+	}
+	return f
+}
+
+// reachabilityFindings reports an owner that the clients on the VIPs' LAN may be unable to reach.
+func reachabilityFindings(s nodestatus.Status, v *nodestatus.VIPStatus) (out findingList) {
+	// On the owner, v.FailingReasons has this condition with the name of the interface.
+	if v.Owner != s.Node && slices.Contains(v.NoLAN, v.Owner) {
+		out.addAbout(v.Owner, "no-lan", Warning, explainAdvice(v), "no-lan: owner %s gets no replies on the VIPs' "+
+			"LAN: clients on that LAN may not be served", v.Owner)
+	}
+	if len(v.Unanswered) > 0 && v.IsServed() {
+		out.addAbout(v.Owner, "unanswered", Outage, catalog["unanswered"].advice, "clients get no reply: %s probed "+
+			"the VIP with ARP or NDP and got no answer, although other frames from %s arrive",
+			humanize.JoinTruncated(v.Unanswered), v.Owner)
+	}
+	return out
+}
+
+// healthCheckFindings reports the health checks that fail on the owner and on this node. A failure
+// on this node has the given grade and advice.
+func healthCheckFindings(s nodestatus.Status, v *nodestatus.VIPStatus, grade Grade, advice string) (out findingList) {
+	isOwner := v.Owner == s.Node
+	if v.OwnerFailing {
+		out = append(out, ownerFailingFinding(s, v))
+	}
+	if v.Failing && !isStarting(s) && !(isOwner && v.OwnerFailing) {
+		message := fmt.Sprintf("failing on %s: %s", s.Node, strings.Join(v.FailingReasons, "; "))
+		out = append(out, newFinding("check", grade, message, advice).about(s.Node).formerly("group"))
+	}
+	if len(v.FailingWeighted) > 0 && isOwner {
+		message := fmt.Sprintf("failing on %s, which keeps the group because no other node has a higher effective "+
+			"priority: %s", s.Node, strings.Join(v.FailingWeighted, "; "))
+		out = append(out, newFinding("check", Warning, message, explainAdvice(v)).withCode(codeOwnerLowered).about(s.Node))
+	}
+	return out
+}
+
+// ownerFailingFinding reports an owner that holds the VIPs although a health check fails there. That
+// is a warning and not an outage, because the VIPs are up.
+func ownerFailingFinding(s nodestatus.Status, v *nodestatus.VIPStatus) Finding {
+	reasons := "a health check or tracked interface"
+	if v.Owner == s.Node {
+		reasons = strings.Join(v.FailingReasons, "; ")
+	}
+	message := fmt.Sprintf("failing on %s, which holds the VIP, so clients may not be served: %s", v.Owner, reasons)
+	advice := fmt.Sprintf("repair the service on %s; `%s` shows why no other node takes over", v.Owner, explainAdvice(v))
+	f := newFinding("check", Warning, message, advice)
+	f.inferred = v.Owner != s.Node
+	return f.withCode(codeOwnerFailing).about(v.Owner).formerly("group")
+}
+
+// conflictFindings reports other hosts that serve one of the group's VIPs, or would do so if their
+// fence did not block it.
+func conflictFindings(s nodestatus.Status, v *nodestatus.VIPStatus) (out findingList) {
+	for _, c := range v.Claims {
+		if c.IsRecent() {
+			out.add("duplicate-address", Unsafe, removeAddressAdvice(c.Address, c.MAC),
+				"address conflict: another host (%s) also claims %s (%s, most recently %s)",
+				c.MAC, c.Address, humanize.Count(c.Count, "time"), humanize.Ago(c.LastAgoMS))
+		}
+	}
+	for _, node := range v.ManuallyAddedOn {
+		// For this node, Status.Problems already reports the address and names the interface.
+		if node != s.Node {
+			out.addAbout(node, "by-hand", Warning, fmt.Sprintf("run `quorate status` on %s to see the address and "+
+				"how to remove it, also from that host's network configuration", node),
+				"a VIP (%s) is also configured on %s outside quorate: only the fence prevents a conflict",
+				humanize.Join(v.Addresses[:min(len(v.Addresses), 3)]), node)
+		}
+	}
+	if isContested(*v) {
+		out.add("outranked", Unsafe, "quorate vrrp", "a VRRP router outside the cluster takes precedence and also "+
+			"holds the VIP (outranked: hold)")
+	}
+	return out
+}
+
+// removeAddressAdvice tells the operator how to find the host that has a duplicate of a VIP, and to
+// remove the address there.
+func removeAddressAdvice(address, mac string) string {
+	return fmt.Sprintf("remove %s from that host; `ip neigh | grep -i %s` shows its other addresses", address, mac)
+}

@@ -1,0 +1,50 @@
+package diagnose
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/quorate/quorate/internal/nodestatus"
+)
+
+// Releases up to format version 7 describe their problems only in sentences. During an upgrade, this
+// version still reads them from a daemon that has not been restarted, and from peers.
+
+// releasedProblems is PrimaryProblems for the status of a released daemon. The problems have no codes.
+func releasedProblems(s nodestatus.Status) (problems []nodestatus.Problem) {
+	derived := DerivedProblems(s)
+	for _, message := range s.Problems {
+		isDerived := slices.ContainsFunc(derived, func(p nodestatus.Problem) bool { return p.Message == message })
+		repeatsFormation := s.Formation != nil && strings.Contains(message, s.Formation.Reason)
+		if !isDerived && !repeatsFormation {
+			problems = append(problems, nodestatus.Problem{Message: message})
+		}
+	}
+	return problems
+}
+
+// releasedProblemCode returns the code of a group's problem in the status of a released daemon, if
+// the problem repeats another field. Otherwise it returns "".
+func releasedProblemCode(v *nodestatus.VIPStatus) nodestatus.Code {
+	for _, c := range v.Claims {
+		if c.IsRecent() && strings.HasPrefix(v.Problem, c.Address+" ") {
+			return nodestatus.CodeAddressClaimed
+		}
+	}
+	if v.Failing && strings.HasSuffix(v.Problem, strings.Join(v.FailingReasons, "; ")) {
+		return nodestatus.CodeFailing
+	}
+	return ""
+}
+
+// releasedReport completes a finding that the named node, which runs a release, has reported. Such a
+// report has no subject, and its texts do not name the node.
+func releasedReport(node string, r nodestatus.ReportedFinding) nodestatus.ReportedFinding {
+	rename := strings.NewReplacer("this node", node, "this host", node)
+	r.Message = rename.Replace(r.Message)
+	r.Advice = rename.Replace(r.Advice)
+	if r.ID == "check" {
+		r.Node = node
+	}
+	return r
+}

@@ -1,0 +1,91 @@
+package diagnose
+
+import (
+	"fmt"
+
+	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/util/humanize"
+)
+
+// A Summary is the headline of a status report: the overall state, the recommended action if
+// something is wrong, and the facts on which the assessment is based.
+type Summary struct {
+	Grade                  Grade
+	Message, Advice, Basis string
+}
+
+// Summarize returns the Summary of a status and its findings, which must be in the order that
+// Findings returns.
+func Summarize(s nodestatus.Status, all []Finding) Summary {
+	out := Summary{Grade: WorstGrade(all)}
+	switch {
+	case out.Grade > Note:
+		out.Message = all[0].Message
+		out.Advice = all[0].Advice
+		if more := len(RootCauses(all)) - 1; more > 0 {
+			out.Message += fmt.Sprintf(" (and %d more below)", more)
+		}
+	case s.Shadow:
+		out.Message = "all VIPs would be up"
+	case s.Election == nodestatus.ElectionVRRP:
+		out.Message = "VRRP is running for all groups"
+	default:
+		out.Message = "all VIPs are up"
+	}
+	switch {
+	case s.Election == nodestatus.ElectionVRRP:
+		out.Basis = s.Node + ", a standalone VRRP router: " + NoSingleOwner
+	case s.Cluster == "":
+		out.Basis = fmt.Sprintf("no cluster, seen from %s: %s", s.Node, describeBasis(s))
+	default:
+		out.Basis = fmt.Sprintf("cluster %s, seen from %s: %s", s.Cluster, s.Node, describeBasis(s))
+	}
+	return out
+}
+
+// DescribeFence formats how leases are enforced (bpf or lifetime), followed by how the BPF programs
+// are attached, if that is known.
+func DescribeFence(kind, attached string) string { return kind + humanize.Parenthesize(attached) }
+
+// describeBasis lists the facts on which the single-owner guarantee currently depends.
+func describeBasis(s nodestatus.Status) string {
+	voters, reachable := s.VoterCounts()
+	out := fmt.Sprintf("%d of %s reachable", reachable, humanize.Count(voters, "voter"))
+	switch tolerance := FaultTolerance(s.Members); {
+	case voters == 0:
+		out = "no voters known"
+	case tolerance > 0:
+		out += fmt.Sprintf(", tolerates %s", humanize.Count(tolerance, "failure"))
+	case reachable > voters/2:
+		out += ", no fault tolerance"
+	}
+	out += fmt.Sprintf("; fence %s; lease %s",
+		DescribeFence(s.Fence, s.FenceAttached), humanize.ShortDuration(s.LeaseMS))
+	if len(s.SpeaksFor) > 0 {
+		out += "; this host may send from the VIPs of " + humanize.Join(s.SpeaksFor) + " without owning them"
+	}
+	if len(s.RealServerFor) > 0 {
+		out += fmt.Sprintf("; this host serves %s from its loopback interface without owning it "+
+			"(declare this with speaks_for: [%[1]s])",
+			humanize.Join(s.RealServerFor))
+	}
+	if left, ok := minLeaseRemaining(s); ok {
+		out += fmt.Sprintf(", at least %s remaining", humanize.ShortDuration(left))
+	}
+	return out + humanize.Prefixed("; leader ", s.Leader)
+}
+
+// minLeaseRemaining returns the shortest remaining time among the leases that this node holds, in
+// milliseconds. ok is false if it holds none.
+func minLeaseRemaining(s nodestatus.Status) (left float64, ok bool) {
+	for _, v := range s.VIPs {
+		if v.State != nodestatus.GroupActive || v.Unconfirmed {
+			continue
+		}
+		if !ok || v.LeaseRemainingMS < left {
+			left = v.LeaseRemainingMS
+			ok = true
+		}
+	}
+	return left, ok
+}
