@@ -56,13 +56,15 @@ func (r *report) summary() string {
 	} {
 		q := find(nameQuorate, item.fault)
 		k := find(nameKeepalived, item.fault)
-		if q != nil && k != nil {
-			fmt.Fprintf(&b, "- **%s** takes %s at the default lease. keepalived with a comparable timeout takes %s.\n",
-				item.title, formatValue(q.median(), "ms"), formatValue(k.median(), "ms"))
+		tuned := find(nameTuned, item.fault)
+		if q != nil && k != nil && tuned != nil {
+			fmt.Fprintf(&b, "- **%s** takes %s. Tuned keepalived takes %s, and untuned keepalived %s.\n", item.title,
+				formatValue(q.median(), "ms"), formatValue(tuned.median(), "ms"), formatValue(k.median(), "ms"))
 		}
 	}
-	fmt.Fprintf(&b, "- **Two owners at once**, however briefly, occurred in %s with quorate, and in %s with keepalived.\n",
-		r.splitBrainCount(nameQuorate), r.splitBrainCount(nameKeepalived))
+	fmt.Fprintf(&b, "- **Two owners at once**, however briefly, occurred in %s with quorate, "+
+		"in %s with tuned keepalived, and in %s with untuned keepalived.\n",
+		r.splitBrainCount(nameQuorate), r.splitBrainCount(nameTuned), r.splitBrainCount(nameKeepalived))
 	cpu := find(nameQuorate, "idle owner")
 	memory := find(nameQuorate, "idle owner"+memorySuffix)
 	if cpu != nil && memory != nil {
