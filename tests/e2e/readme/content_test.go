@@ -1,0 +1,41 @@
+package readme
+
+import (
+	"os"
+	"regexp"
+	"slices"
+	"testing"
+
+	"github.com/quorate/quorate/tests/testutil/must"
+)
+
+var numberPattern = regexp.MustCompile(`\d+(?:\.\d+)*`)
+
+// numbersIn returns the figures and versions in a section of a README, in order.
+func numbersIn(t *testing.T, file, title string) []string {
+	t.Helper()
+	text := string(must.Get(os.ReadFile(file))(t))
+	return numberPattern.FindAllString(must.Get(findSection(text, title))(t), -1)
+}
+
+// TestSameFigures checks that the READMEs state the same measurements and tested versions.
+func TestSameFigures(t *testing.T) {
+	for en, zh := range map[string]string{"Compared with keepalived": "与 keepalived 对比", "Project status": "项目状态"} {
+		want := numbersIn(t, english, en)
+		if got := numbersIn(t, chinese, zh); !slices.Equal(got, want) {
+			t.Errorf("section %q of %s has the figures %v, want %v as in %s", zh, chinese, got, want, english)
+		}
+	}
+}
+
+// TestTestedKernels checks that the README lists the kernel on which the benchmarks ran.
+func TestTestedKernels(t *testing.T) {
+	setup := readSection(t, "performance.md", "Test setup")
+	m := regexp.MustCompile(`Linux (\d+\.\d+)`).FindStringSubmatch(setup)
+	if m == nil {
+		t.Fatalf("the test setup in performance.md is %q, want it to name a Linux version", setup)
+	}
+	if got := numbersIn(t, english, "Project status"); !slices.Contains(got, m[1]) {
+		t.Errorf("the README's project status names the versions %v, want the benchmark's Linux %s too", got, m[1])
+	}
+}
