@@ -99,6 +99,18 @@ func followMaintenance(t *testing.T, s *site) {
 		promise{step: "n1# quorate undrain n1", unbans: "n1", owners: notN1}) // no failback
 	s.followRepeatable(t, "maintenance.md", "Move a VIP manually", reset, promise{step: moveToN2, owners: onlyN2})
 	s.waitHealthy(t, 3)
+
+	restart := func() {
+		s.run(t, "all", "systemctl start quorate")
+		reset()
+	}
+	s.followRepeatable(t, "maintenance.md", "Shut down the whole cluster", restart,
+		promise{step: "n3# systemctl stop quorate", owners: onlyN1},
+		promise{step: "n1# systemctl stop quorate", bans: "n1"})
+	s.follow(t, "maintenance.md", "Start the whole cluster",
+		promise{step: "all# systemctl start quorate", unbans: "n1"},
+		promise{step: waitOnN1, owners: allHosts})
+	s.waitHealthy(t, 3)
 }
 
 // TestNodeProcedures replaces, adds and removes a node. The hosts drop all traffic except that
