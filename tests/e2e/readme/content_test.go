@@ -2,6 +2,7 @@ package readme
 
 import (
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"testing"
@@ -37,5 +38,18 @@ func TestTestedKernels(t *testing.T) {
 	}
 	if got := numbersIn(t, english, "Project status"); !slices.Contains(got, m[1]) {
 		t.Errorf("the README's project status names the versions %v, want the benchmark's Linux %s too", got, m[1])
+	}
+}
+
+// TestNoDeveloperDetails checks that the pages for users name no Go tests, and no commits in their
+// headings.
+func TestNoDeveloperDetails(t *testing.T) {
+	comment := regexp.MustCompile(`(?s)<!--.*?-->`)
+	detail := regexp.MustCompile(`(?m)\bgo test\b|\b(?:Test|Benchmark)[A-Z]\w+|^#+ .*\b[0-9a-f]{7,40}\b`)
+	for _, path := range must.Get(filepath.Glob("../../../docs/*.md"))(t) {
+		text := comment.ReplaceAllString(string(must.Get(os.ReadFile(path))(t)), "")
+		if got := detail.FindAllString(text, -1); got != nil {
+			t.Errorf("%s contains %q, want such details only in docs/maintainers", path, got)
+		}
 	}
 }
