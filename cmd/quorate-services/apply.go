@@ -35,8 +35,7 @@ func (c *controller) applyConfig(
 			BaseRevision: st.Revision,
 		})
 		if applyErr == nil {
-			slog.Info("applied cluster configuration",
-				"revision", a.Revision, "vips", len(groups), "effects", len(a.Effects))
+			logApplied(a, len(groups))
 			c.appliedConfig = text
 			c.appliedRevision = a.Revision
 			return pl, nil
@@ -51,6 +50,13 @@ func (c *controller) applyConfig(
 		}
 	}
 	return nil, fmt.Errorf("apply the cluster configuration: %w", err)
+}
+
+// logApplied logs an applied configuration. Log filters rely on both "vips" and its older name,
+// "addresses".
+func logApplied(a api.Applied, vips int) {
+	const message = "applied cluster configuration"
+	slog.Info(message, "revision", a.Revision, "vips", vips, "addresses", vips, "effects", len(a.Effects))
 }
 
 // groupErrorPattern extracts the group name and the message from one line of an apply error.

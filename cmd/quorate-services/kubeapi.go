@@ -174,7 +174,9 @@ func (k *kubeAPI) recordEvent(ctx context.Context, ref corev1.ObjectReference, e
 	}
 	events := k.kube.EventsV1().Events(cmp.Or(ref.Namespace, metav1.NamespaceDefault))
 	if _, err := events.Create(ctx, record, metav1.CreateOptions{}); err != nil {
-		slog.Warn("cannot record event", "object", ref.Namespace+"/"+ref.Name, "note", e.note, "error", err)
+		// Log filters rely on both "object" and its older name, "about".
+		object := ref.Namespace + "/" + ref.Name
+		slog.Warn("cannot record event", "object", object, "about", object, "note", e.note, "error", err)
 	}
 }
 
