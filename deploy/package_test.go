@@ -57,3 +57,22 @@ func TestTemporaryFolder(t *testing.T) {
 		t.Errorf("with a long TMPDIR, make passes on [$TMPDIR] [$GOTMPDIR] = %q (error %v), want both empty", out, err)
 	}
 }
+
+// TestPackagedChangelog checks that the packages contain the changelog, both under the name that
+// the manual uses and under Debian's.
+func TestPackagedChangelog(t *testing.T) {
+	doc := t.TempDir()
+	cmd := exec.Command("deploy/package/manual.sh", doc)
+	cmd.Dir = ".."
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("manual.sh: %v\n%s", err, out)
+	}
+	want := must.Get(os.ReadFile("../CHANGELOG.md"))(t)
+	for _, name := range []string{"CHANGELOG.md", "changelog.gz"} {
+		got, err := exec.Command("zcat", "--force", filepath.Join(doc, name)).Output()
+		if err != nil || string(got) != string(want) {
+			t.Errorf("the packaged %s has %d bytes (error %v), want the %d bytes of CHANGELOG.md",
+				name, len(got), err, len(want))
+		}
+	}
+}
