@@ -27,6 +27,8 @@ func newHost(t *testing.T, l *lab.Lab, n int, dir string) *host {
 	h := must.Get(l.AddHost(fmt.Sprintf("n%d", n), n))(t)
 	s := must.Get(h.Boot(t.Context()))(t)
 	must.Get(s.Run(shrinkPackageDatabase))(t)
+	// Container images have a policy that forbids packages to restart services. Servers have none.
+	must.Get(s.Run("rm -f /usr/sbin/policy-rc.d"))(t)
 	return &host{s, dir}
 }
 
