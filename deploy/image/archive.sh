@@ -4,10 +4,13 @@
 # Writes an image archive for `docker load`, `podman load`, `ctr images import` or `skopeo copy`,
 # without a container engine. It has the same layout as the image from the Dockerfile: the programs
 # are in /usr/bin, and the first one is the entry point. The CA certificates are this machine's.
+# ARCH is a GOARCH with an optional variant, such as amd64 or arm/v5.
 # The same inputs and SOURCE_DATE_EPOCH give the same bytes.
 set -euo pipefail
 [ $# -ge 4 ] || { echo "usage: $0 NAME:TAG ARCH OUTPUT PROGRAM..." >&2; exit 2; }
-name=$1 arch=$2 output=$3
+name=$1 arch=${2%/*} output=$3
+variant=
+[[ $2 != */* ]] || variant=" \"variant\": \"${2#*/}\","
 shift 3
 certificates=${CA_CERTIFICATES:-/etc/ssl/certs/ca-certificates.crt}
 [ -r "$certificates" ] || { echo "cannot read $certificates: install ca-certificates, or set CA_CERTIFICATES" >&2; exit 1; }
@@ -29,7 +32,7 @@ pack -C "$root" -f "$work/layer.tar" .
 
 cat >"$work/config.json" <<EOF
 {
-  "architecture": "$arch",
+  "architecture": "$arch",$variant
   "os": "linux",
   "created": "$(date -u -d "@$epoch" +%FT%TZ)",
   "config": {

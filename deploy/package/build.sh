@@ -3,8 +3,8 @@
 # reproducible.
 #
 # NFPM is the packaging command. VERSION defaults to the output of deploy/version.sh. ARCHES lists
-# the architectures (amd64, arm64), and defaults to this machine's. With RELEASE=1, the output also
-# includes the binaries, the man pages, the deploy scripts, the image archives and the Helm chart.
+# the architectures (amd64, arm64, arm), and defaults to this machine's. With RELEASE=1, the output
+# also includes the binaries, the man pages, the deploy scripts, the images and the Helm chart.
 set -euo pipefail
 out=$1 built=out/package
 say() { echo "$*" >&2; }
@@ -21,6 +21,9 @@ VERSION=${VERSION:-$(deploy/version.sh)}
 LDFLAGS="-s -w -X main.version=$VERSION"
 SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
 export VERSION SOURCE_DATE_EPOCH
+# One binary serves all 32-bit ARM hosts: ARMv5 code with software floating point also runs on
+# routers without an FPU, and on ARMv6 boards whose distribution calls itself armhf.
+export GOARM=5
 
 rm -rf "$out" "$built"
 mkdir -p "$out" "$built"
@@ -29,12 +32,23 @@ program() { CGO_ENABLED=0 GOOS=linux GOARCH=$1 go build -trimpath -buildvcs=fals
 # Image tags and chart versions do not allow the tilde of a release candidate.
 tag=${VERSION//\~/-}
 
-# image_archive ARCH packs the daemon that was just built, and the Kubernetes controller.
+# image_archive ARCH packs the daemon that was just built, and the Kubernetes controller. The image
+# for 32-bit ARM is meant for a witness on a small device, and omits the controller.
 image_archive() {
-	CGO_ENABLED=0 GOOS=linux GOARCH=$1 go build -C cmd/quorate-services -trimpath -buildvcs=false -ldflags "-s -w" -o "$PWD/$built/quorate-services" .
-	deploy/image/archive.sh "quorate:$tag" "$1" "$built/image.tar" "$built/quorate" "$built/quorate-services"
+	local platform=$1 programs=("$built/quorate")
+	if [ "$1" = arm ]; then
+		platform=arm/v$GOARM
+	else
+		CGO_ENABLED=0 GOOS=linux GOARCH=$1 go build -C cmd/quorate-services -trimpath -buildvcs=false \
+			-ldflags "-s -w" -o "$PWD/$built/quorate-services" .
+		programs+=("$built/quorate-services")
+	fi
+	deploy/image/archive.sh "quorate:$tag" "$platform" "$built/image.tar" "${programs[@]}"
 	gzip -9n <"$built/image.tar" >"$out/quorate_${VERSION}_image_$1.tar.gz"
 }
+
+# package FORMAT ARCH packs the daemon that was just built. nfpm translates amd64 and arm64 for rpm.
+package() { ARCH=$2 $NFPM package --config deploy/package/nfpm.yaml --packager "$1" --target "$out"; }
 
 say "compiling quorate $VERSION (the first build takes a few minutes)"
 # Man pages and shell completions are the same for all architectures.
@@ -45,14 +59,20 @@ deploy/package/manual.sh "$built/doc"
 for shell in bash zsh fish; do "$built/quorate" completion $shell >"$built/quorate.$shell"; done
 
 for ARCH in ${ARCHES:-$(go env GOHOSTARCH)}; do
-	export ARCH
 	say "packaging for $ARCH"
 	program $ARCH
 	! command -v jq >/dev/null || go version -m -json "$built/quorate" |
 		jq --arg version "$VERSION" -f deploy/package/sbom.jq >"$out/quorate_${VERSION}_$ARCH.cdx.json"
 	[ -z "${RELEASE:-}" ] || cp "$built/quorate" "$out/quorate_${VERSION}_linux_$ARCH"
 	[ -z "${RELEASE:-}" ] || image_archive $ARCH
-	for packager in deb rpm; do $NFPM package --config deploy/package/nfpm.yaml --packager $packager --target "$out"; done
+	if [ $ARCH = arm ]; then
+		package deb armel
+		package deb armhf
+		package rpm armv7hl
+	else
+		package deb $ARCH
+		package rpm $ARCH
+	fi
 done
 
 # packed NAME FOLDER FILE...: creates a reproducible archive.
@@ -67,6 +87,11 @@ if [ -n "${RELEASE:-}" ]; then
 	scripts=$(git ls-files deploy | grep -v '_test\.go$' | grep -v '^deploy/package/')
 	packed deploy . $scripts
 	deploy/helm/package.sh "$tag" "$out/quorate-$tag.tgz"
+	# GitHub renames an attached file whose name has a tilde, which would invalidate SHA256SUMS.
+	for file in "$out"/*; do
+		name=${file##*/}
+		[[ $name != *~* ]] || mv "$file" "$out/${name//\~/-}"
+	done
 fi
 (cd "$out" && sha256sum -- * >SHA256SUMS)
 ls -l "$out"

@@ -60,7 +60,7 @@ answers() { outside arping -q -c 1 -w 2 -I neighbour $vip; }
 
 # Both packages must contain the same files, except for the directory of the zsh completions.
 files() { (cd "$1" && find . ! -type d -printf '%M %u:%g %p\n' | sort -k3 && find . -type f -exec sha256sum {} + | sort -k2); }
-for arch in amd64:x86_64 arm64:aarch64; do
+for arch in amd64:x86_64 arm64:aarch64 armhf:armv7hl; do
 	ls "$dist"/quorate_*_"${arch%:*}.deb" >/dev/null 2>&1 || continue
 	mkdir -p "$work/$arch"/{deb,rpm}
 	dpkg-deb -x "$dist"/quorate_*_"${arch%:*}.deb" "$work/$arch/deb"
@@ -82,6 +82,7 @@ life() { # commands that install, upgrade and remove
 	expect "the example passes quorate check" chroot "$root" quorate check /usr/share/doc/quorate/examples/three-nodes.yaml
 	expect "the man pages are installed" [ -s "$root/usr/share/man/man1/quorate-init.1.gz" ]
 	expect "the manual is installed" [ -s "$root/usr/share/doc/quorate/docs/../deploy/examples/all-keys.yaml" ]
+	expect "the changelog is installed" [ -s "$root/usr/share/doc/quorate/changelog.gz" ]
 	expect "the scripts are executable" [ -x "$root/usr/lib/quorate/cloud-address" -a -x "$root/usr/lib/quorate/rolling-restart.sh" ]
 
 	local before ping

@@ -1,3 +1,11 @@
+# The kernel's architecture does not tell armel from armhf, and a 64-bit kernel can run either.
+- name: Read the architecture of the host's packages
+  ansible.builtin.command: dpkg --print-architecture
+  register: quorate_dpkg_architecture
+  changed_when: false
+  check_mode: false
+  when: ansible_facts.pkg_mgr == 'apt'
+
 - name: Check that the package exists
   ansible.builtin.assert:
     that: "'://' in quorate_source or quorate_source is file"

@@ -9,8 +9,8 @@ quorate_runs: "{{ ansible_facts.services['quorate.service'].state | default('') 
 
 # The file to install and its destination. In a directory of packages, pick the one for this host.
 quorate_pattern: >-
-  {{ 'quorate_*_' ~ {'x86_64': 'amd64', 'aarch64': 'arm64'}[ansible_facts.architecture] ~ '.deb'
-     if ansible_facts.pkg_mgr == 'apt' else 'quorate-*.' ~ ansible_facts.architecture ~ '.rpm' }}
+  {{ 'quorate_*_' ~ quorate_dpkg_architecture.stdout ~ '.deb' if ansible_facts.pkg_mgr == 'apt'
+     else 'quorate-*.' ~ (ansible_facts.architecture | replace('armv7l', 'armv7hl')) ~ '.rpm' }}
 quorate_source: >-
   {{ lookup('ansible.builtin.fileglob', quorate_package ~ '/' ~ quorate_pattern)
      if quorate_package is directory else quorate_package }}
