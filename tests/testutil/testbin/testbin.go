@@ -22,8 +22,17 @@ func Build(dir string) (string, error) {
 	if path := os.Getenv(EnvVar); path != "" {
 		return filepath.Abs(path)
 	}
-	path := filepath.Join(dir, "quorate")
-	if _, err := runGo("build", "-trimpath", "-buildvcs=false", "-ldflags", "-s -w", "-o", path,
+	return build(filepath.Join(dir, "quorate"))
+}
+
+// BuildARM is like Build for 32-bit ARM, with the GOARM of deploy/package/build.sh. It ignores
+// EnvVar.
+func BuildARM(dir string) (string, error) {
+	return build(filepath.Join(dir, "quorate-arm"), "GOARCH=arm", "GOARM=5")
+}
+
+func build(path string, env ...string) (string, error) {
+	if _, err := runGo(env, "build", "-trimpath", "-buildvcs=false", "-ldflags", "-s -w", "-o", path,
 		mainPackage); err != nil {
 		return "", err
 	}
@@ -39,7 +48,7 @@ const sourcesTemplate = `{{$dir := .Dir}}{{if .Module}}{{if .Module.Main}}{{rang
 // to `go list`. A test that builds a program must call Sources: Go reuses a cached test result
 // until a file that the test accessed changes, and Sources accesses each file.
 func Sources(packages ...string) (files []string, err error) {
-	out, err := runGo(append([]string{"list", "-f", sourcesTemplate}, packages...)...)
+	out, err := runGo(nil, append([]string{"list", "-f", sourcesTemplate}, packages...)...)
 	for file := range strings.Lines(out) {
 		file = strings.TrimSpace(file)
 		if _, err := os.Stat(file); err == nil { // skips the files that go test generates
@@ -49,11 +58,12 @@ func Sources(packages ...string) (files []string, err error) {
 	return files, err
 }
 
-func runGo(args ...string) (string, error) {
+func runGo(env []string, args ...string) (string, error) {
 	cmd := exec.Command("go", args...)
 	// The tests themselves may have cgo enabled for the race detector. The compiler is a fifth
 	// faster if it collects garbage less often.
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOGC=400")
+	cmd.Env = append(cmd.Env, env...)
 	out, err := cmd.Output()
 	if exit := (*exec.ExitError)(nil); errors.As(err, &exit) {
 		err = fmt.Errorf("go %s: %w\n%s", strings.Join(args, " "), err, exit.Stderr)
