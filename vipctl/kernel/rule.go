@@ -3,6 +3,7 @@ package kernel
 import (
 	"errors"
 	"fmt"
+	"math"
 	"net"
 	"net/netip"
 	"slices"
@@ -158,8 +159,8 @@ func (k *Kernel) AddRules(rules []fsm.Rule) error {
 	s := &Snapshot{k: k, rules: have}
 	var added []rule
 	for _, r := range rules {
-		if r.Table == 0 { // given table 0, the kernel would pick an arbitrary empty table
-			return errors.Join(fmt.Errorf("add the %s: it has no table", kernelRules(r)[0]), deleteEntries(k, added))
+		if err := checkRule(r, math.MaxInt); err != nil {
+			return errors.Join(ruleError(kernelRules(r)[0], err), deleteEntries(k, added))
 		}
 		for _, want := range s.missingRules(r) {
 			err := k.nl.RuleAdd(want.toNetlink())
@@ -175,6 +176,19 @@ func (k *Kernel) AddRules(rules []fsm.Rule) error {
 				return errors.Join(ruleError(want, err), deleteEntries(k, added))
 			}
 		}
+	}
+	return nil
+}
+
+// checkRule rejects a rule that would be installed with other values than it has. maxInt is the
+// largest int of the platform.
+func checkRule(r fsm.Rule, maxInt int64) error {
+	if r.Table == 0 { // given table 0, the kernel would pick an arbitrary empty table
+		return errors.New("it has no table")
+	}
+	// Package netlink stores both numbers as int, and omits negative ones from its request.
+	if int64(max(r.Table, r.Priority)) > maxInt {
+		return fmt.Errorf("on a 32-bit host, use a table and a priority of at most %d", maxInt)
 	}
 	return nil
 }
