@@ -87,7 +87,7 @@ func TestFileQuota(t *testing.T) {
 			cause, countHealthy(w))
 	}
 	for _, limit := range []uint64{256, 1024, 1 << 40} {
-		if s, c := splitFileLimit(unix.Rlimit{Cur: limit}); s > maxPreauthConns || s+c > int(limit)*3/4 || s < 64 {
+		if s, c := splitFileLimit(unix.Rlimit{Cur: limit}); s > maxPreauthConns || uint64(s+c) > limit*3/4 || s < 64 {
 			t.Errorf("splitFileLimit(%d) = %d unauthenticated, %d for clusters; want the first from 64 to %d, and at most 75%% in all",
 				limit, s, c, maxPreauthConns)
 		}
