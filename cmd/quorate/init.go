@@ -132,6 +132,8 @@ func (o *initOptions) addFlags(c *cobra.Command) {
 	f.StringSliceVar(&o.VIPs, "vip", nil,
 		"VIP as `[GROUP=]ADDRESS`; the VIPs of a group move together (default group "+setup.DefaultGroup+")")
 	f.StringVar(&o.Interface, "interface", "", "interface for the VIPs (default the interface in their subnet)")
+	f.StringVar(&o.Lease, "lease", "", "lease of every node; a longer `DURATION` tolerates longer pauses but fails "+
+		"over more slowly (default "+config.FormatDuration(config.DefaultLease)+")")
 	f.StringVar(&o.joinToken, "join", "", "join a cluster with the join `TOKEN` that the first node printed; - "+
 		"reads it from standard input")
 	f.StringVar(&o.witness, "witness", "", "use the shared witness that printed `TOKEN`; with --join and "+
@@ -164,7 +166,7 @@ func (o *initOptions) validateFlags(cmd *cobra.Command, args []string) error {
 		name, _ := slicesx.Find(names, cmd.Flags().Changed)
 		return humanize.Prefixed("--", name)
 	}
-	firstNodeFlag := firstChanged("cluster", "address", "peers", "vip", "interface")
+	firstNodeFlag := firstChanged("cluster", "address", "peers", "vip", "interface", "lease")
 	switch {
 	case o.undo && (firstNodeFlag != "" ||
 		firstChanged("join", "node", "witness", "no-start", "invite", "valid") != ""):
@@ -261,7 +263,8 @@ func (o *initOptions) checkAndStartDaemon(cmd *cobra.Command, files setup.Files)
 	if err != nil {
 		return err
 	}
-	if note := setup.LeaseNote(os.DirFS("/"), files.Config); note != "" && o.joinToken == "" {
+	leaseWasChosen := o.Lease != "" || o.joinToken != ""
+	if note := setup.LeaseNote(os.DirFS("/"), files.Config); note != "" && !leaseWasChosen {
 		r.Notes = append(r.Notes, note)
 	}
 	if err := printCheckReport(cmd, r); err != nil && !r.Starts {

@@ -32,6 +32,7 @@ type Answers struct {
 	VIPs      []string // each in the form [GROUP=]ADDRESS[/LENGTH]
 	Interface string   // the interface for the VIPs; if empty, the interface in their subnet
 	Witness   string   // the token of a shared witness; empty if there is none
+	Lease     string   // the lease of every node; empty for the default
 }
 
 // DefaultGroup is the group for VIPs that are given without a group name.
@@ -45,6 +46,7 @@ var flagsByConfigKey = []struct{ key, flag string }{
 	{"node", "--node"},
 	{"cluster", "--cluster"},
 	{"witness", "--witness"},
+	{"lease", "--lease"},
 }
 
 // FirstNodeFiles builds the configuration and a new cluster key for the first node of a cluster.
@@ -85,6 +87,9 @@ func FirstNodeFiles(a Answers, path string, links []config.Link) (Files, error) 
 	}
 	if a.Witness != "" {
 		file["witness"] = a.Witness
+	}
+	if a.Lease != "" {
+		file["lease"] = a.Lease
 	}
 	text, err := yaml.Marshal(file)
 	if err != nil {

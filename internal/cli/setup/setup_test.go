@@ -74,6 +74,20 @@ func TestFirstNodeFiles(t *testing.T) {
 			}),
 			want: "interface: eth1",
 		},
+		"lease": {
+			answers: good(func(a *Answers) { a.Lease = "2 s" }),
+			want:    "\nlease: 2s\n",
+		},
+		"lease out of range": {
+			answers: good(func(a *Answers) { a.Lease = "0s" }),
+			want:    "--lease: must be 50ms to 30s",
+			wantErr: true,
+		},
+		"lease without a unit": {
+			answers: good(func(a *Answers) { a.Lease = "2" }),
+			want:    "; use 2s",
+			wantErr: true,
+		},
 		"single node": {
 			answers: good(func(a *Answers) { a.Peers = []string{NoneAnswer} }),
 			want:    "peers: ['10.0.0.9:7950']",
@@ -203,18 +217,18 @@ func TestPrompt(t *testing.T) {
 	token := witnesstoken.New(witnessAddr, make(ed25519.PublicKey, 32), witnesstoken.Ticket{}).String()
 	for name, tc := range map[string]struct{ typed, want, wantOutput string }{
 		"three nodes": {"\nalpha\n\n10.0.0.8, 10.0.0.10\n\n10.0.0.200\n",
-			`{"prod" "alpha" "10.0.0.9" ["10.0.0.8" "10.0.0.10"] ["10.0.0.200"] "" ""}`,
+			`{"prod" "alpha" "10.0.0.9" ["10.0.0.8" "10.0.0.10"] ["10.0.0.200"] "" "" ""}`,
 			"Node address (where the other nodes reach this one; or 203.0.113.7 on eth1; or fd00::9 on eth0) [10.0.0.9]: "},
 		"invalid answers": {"my cluster\nprod\n\nn2\n10.0.0.8 10.0.0.10\n10.0.0.7\n\n10.0.0.300\n10.0.0.200\n",
-			`{"prod" "n1" "10.0.0.9" ["10.0.0.8" "10.0.0.10"] ["10.0.0.200"] "" ""}`,
+			`{"prod" "n1" "10.0.0.9" ["10.0.0.8" "10.0.0.10"] ["10.0.0.200"] "" "" ""}`,
 			"is not an address of this host, got 10.0.0.7"},
 		"two nodes and a witness": {"\n\n10.0.0.8\nline\n" + token + "\n\n10.0.0.200\n",
-			`{"prod" "n1" "10.0.0.9" ["10.0.0.8"] ["10.0.0.200"] "" "` + token + `"}`,
+			`{"prod" "n1" "10.0.0.9" ["10.0.0.8"] ["10.0.0.200"] "" "` + token + `" ""}`,
 			"two nodes need a third vote"},
 		"two nodes without a witness": {"\n\n10.0.0.8\nnone\n\n10.0.0.200\n",
-			`{"prod" "n1" "10.0.0.9" ["10.0.0.8"] ["10.0.0.200"] "" ""}`, "no fault tolerance yet"},
+			`{"prod" "n1" "10.0.0.9" ["10.0.0.8"] ["10.0.0.200"] "" "" ""}`, "no fault tolerance yet"},
 		"VIP in a separate network": {"\n\n" + NoneAnswer + "\n\n192.0.2.200/24\neth7\neth1\n",
-			`{"prod" "n1" "203.0.113.7" ["none"] ["192.0.2.200/24"] "eth1" ""}`,
+			`{"prod" "n1" "203.0.113.7" ["none"] ["192.0.2.200/24"] "eth1" "" ""}`,
 			"no such interface on this host, got eth7"},
 		"input ends early": {"\n\n\n", "", ""},
 	} {
@@ -434,5 +448,31 @@ func TestExpiredJoinToken(t *testing.T) {
 	if err := Join(t.Context(), v, joinRequestFor("n2", "127.0.0.2"), nil); err == nil ||
 		!strings.Contains(err.Error(), "the join token expired at") {
 		t.Errorf("Join() with an expired token = %v, want an error that says when it expired", err)
+	}
+}
+
+// TestJoinerGetsLease checks that a joining node gets the first node's lease, and the maximum lease
+// with which the nodes form the cluster.
+func TestJoinerGetsLease(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "quorate.yaml")
+	first := must.Get(FirstNodeFiles(Answers{
+		Cluster: "prod",
+		Node:    "n1",
+		Address: "10.0.0.9",
+		Peers:   []string{"10.0.0.8", "10.0.0.10"},
+		VIPs:    []string{"10.0.0.200"},
+		Lease:   "2s",
+	}, file, testLinks))(t)
+	must.Do(t, first.Write(file))
+	s := &JoinServer{
+		ConfigFile:   file,
+		QueryCluster: func(context.Context, *config.Config) ClusterInfo { return ClusterInfo{} },
+	}
+	req := JoinRequest{Node: "n2", Addresses: []netip.Addr{netip.MustParseAddr("10.0.0.8")}}
+	_, resp, err := s.admit(t.Context(), req)
+	must.Do(t, err)
+	got := must.Get(parseJoinResponse(resp))(t).Config
+	if want := first.Config.Document.MaxHold; got.Lease != 2*time.Second || got.Document.MaxHold != want {
+		t.Errorf("the joining node has lease %s and MaxHold %s, want 2s and %s", got.Lease, got.Document.MaxHold, want)
 	}
 }

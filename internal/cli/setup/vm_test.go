@@ -29,8 +29,8 @@ func TestLeaseNote(t *testing.T) {
 			Lease: tt.lease,
 			Peers: make([]netip.AddrPort, tt.peers),
 		})
-		if strings.Contains(note, "docs/failover.md") != tt.want {
-			t.Errorf("LeaseNote() with %s = %q, lease %s and %d peers = %q, want a link to docs/failover.md = %t",
+		if strings.Contains(note, "docs/failover.md") != tt.want || strings.Contains(note, "--lease") != tt.want {
+			t.Errorf("LeaseNote() with %s = %q, lease %s and %d peers = %q, want --lease and docs/failover.md = %t",
 				tt.file, tt.text, tt.lease, tt.peers, note, tt.want)
 		}
 	}
