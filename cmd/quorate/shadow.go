@@ -76,6 +76,7 @@ func runShadow(cmd *cobra.Command, file string, duration time.Duration) error {
 	if err != nil {
 		return err
 	}
+	surviveBrokenPipes()
 	log := logging.NewLogger(cfg, cmd.ErrOrStderr())
 	defer log.Close()
 	fmt.Fprintf(cmd.ErrOrStderr(), "to query this node, run: quorate status --socket %s\n",
