@@ -75,9 +75,10 @@ type key struct {
 
 	hint         string // hint for a value that is out of range or should be a list
 	requiredHint string // hint for a missing key; empty if the key is optional
-	// clusterOnly is the reason why the key is not allowed with `election: vrrp`, optionally
-	// followed by "; " and a hint. It is empty if the key is allowed.
+	// clusterOnly is the reason why the key is not allowed with `election: vrrp`. It is empty
+	// if the key is allowed.
 	clusterOnly string
+	vrrpHint    string // what to use instead of a clusterOnly key; empty if there is no equivalent
 	// reloadable marks a node-local top-level key that a reload applies. The others need a restart.
 	reloadable bool
 
@@ -294,7 +295,7 @@ func (k *key) validate(v any) (_ any, problem, hint string) {
 		allowedZero := k.allowZero && v == 0
 		outOfRange := v < k.minDuration || k.maxDuration != 0 && v > k.maxDuration
 		if !k.customBounds && !allowedZero && outOfRange {
-			return v, "must be " + strings.Replace(k.describeConstraints(), ";", ",", 1), k.boundsHint()
+			return v, "must be " + humanize.JoinNonEmpty(", ", k.describeRange(), k.constraints), k.boundsHint()
 		}
 	case fsm.Preempt:
 		if v.Delay > k.maxDuration {

@@ -57,7 +57,8 @@ var groupKeys = &section{path: "vips.NAME", foreignKeyHints: map[string]string{
 		boundsSuffix: ", where 0 excludes the node",
 		defaultText:  "100 on every node",
 		hint:         "use a priority in this range, or omit the node for the default of 100",
-		clusterOnly:  "VRRP uses the priority in its adverts; set vrrp.priority instead",
+		clusterOnly:  "VRRP uses the priority in its adverts",
+		vrrpHint:     "set vrrp.priority instead",
 		example:      "{n1: 150, n2: 100}",
 		commentedOut: true,
 		doc: "the priority of each node, by node name. With placement: priority, the highest is preferred. With any " +
@@ -371,7 +372,8 @@ var hookKeys = &section{path: "hooks", keys: []key{
 		form:        formCommand,
 		constraints: "same as active; not with keep_connections",
 		example:     "[/usr/local/bin/promote-database]",
-		clusterOnly: "a VRRP router cannot know when the service has stopped on the other routers; use active instead",
+		clusterOnly: "a VRRP router cannot know when the service has stopped on the other routers",
+		vrrpHint:    "use active instead",
 		doc: "the program that must succeed on a new owner before the VIPs come up. It starts after the previous " +
 			"owner's backup or fault hook has finished",
 	},

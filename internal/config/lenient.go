@@ -99,21 +99,6 @@ func (s *section) suggestMapping(n *yaml.Node) string {
 	return "{" + k.name + ": " + yamlfile.FormatInline(canonical) + "}"
 }
 
-// verifyHint returns hint, unless the value that it suggests is itself invalid, in which case it
-// returns a hint with an example. This can happen when the suggestion was derived from unparsable
-// input.
-func (k *key) verifyHint(hint string) string {
-	word, _, _ := strings.Cut(strings.TrimPrefix(hint, "use "), " ")
-	word = strings.Trim(word, `",;`)
-	if !strings.HasPrefix(hint, "use ") || !strings.ContainsAny(word, "0123456789/") || strings.HasPrefix(word, "{") {
-		return hint // the hint suggests no concrete value
-	}
-	if canonical, _ := k.interpret(yamlfile.StringAt(&yaml.Node{}, word)); canonical == nil {
-		return "use a value such as " + k.exampleValue()
-	}
-	return hint
-}
-
 // freeFormPath matches the paths of command arguments and regular expressions, which may
 // legitimately contain text that looks like a placeholder.
 var freeFormPath = regexp.MustCompile(`\.(command|argv|match|active|backup|fault)\b`)

@@ -129,7 +129,7 @@ func (r *reader) rejectScalar(v *value, text, hint string, to reflect.Value) {
 // the value with a time unit, or else an example.
 func (k *key) invalidValueHint(n *yaml.Node, hint string) string {
 	units := strings.Join(values.SuggestDurations(n.Value, k.minDuration, k.maxDuration), " or ")
-	return k.verifyHint(cmp.Or(hint, "use "+cmp.Or(units, "a value such as "+k.exampleValue())))
+	return cmp.Or(hint, "use "+cmp.Or(units, "a value such as "+k.exampleValue()))
 }
 
 // rejectType reports a value of the wrong type.

@@ -85,10 +85,13 @@ func (c *checker) checkDocumentRules() {
 			first, _ := c.lookup(p.First)
 			p.Text += ", " + describeFirstUse(first)
 		}
-		if v.isAbsent() {
-			c.Add(parent.pos, v.path, p.Text, p.Value, rule.hint)
-		} else {
+		switch {
+		case !v.isAbsent():
 			c.reject(v, p.Text, cmp.Or(rule.hint, c.referenceHint(v)))
+		case p.Code == fsm.ProblemNoNextHop:
+			c.AddMissing(parent.pos, v.path, rule.hint)
+		default:
+			c.Add(parent.pos, v.path, p.Text, p.Value, rule.hint)
 		}
 	}
 }

@@ -97,7 +97,7 @@ func FirstNodeFiles(a Answers, path string, links []config.Link) (Files, error) 
 	}
 	cfg, err := config.Parse(path, text)
 	if err == nil {
-		err = config.CheckHost(cfg, links)
+		err = config.CheckHostForInit(*cfg, links)
 	}
 	if err != nil {
 		return Files{}, toFlagErrors(err)
@@ -123,8 +123,7 @@ func toFlagErrors(err error) error {
 		if strings.HasSuffix(e.Path, ".interface") {
 			name = "--interface"
 		}
-		text := e.Text + humanize.Prefixed(", got ", e.Value) +
-			humanize.Prefixed("; ", strings.ReplaceAll(e.Hint, "set interface to", "set --interface to"))
+		text := e.Text + humanize.Prefixed(", got ", e.Value) + humanize.Prefixed("; ", e.Hint)
 		out = append(out, &flagError{name, text})
 	}
 	return errors.Join(out...)

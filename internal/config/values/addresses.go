@@ -43,7 +43,7 @@ func ParseVIP(s string) (p netip.Prefix, text, hint string) {
 	switch {
 	case a.Is4In6():
 		text = msgIPv4Mapped
-		hint = "use " + a.Unmap().String() + "/24, with the prefix length of your subnet"
+		hint = "use " + suggestVIP(s)
 	case a.IsUnspecified() || a.Is4() && a.As4()[0] == 0:
 		text = "must not be an unspecified address"
 		hint = "use the address that clients connect to"
@@ -90,15 +90,21 @@ func suggestVIP(s string) string {
 		a = p.Addr()
 		err = nil
 	}
-	switch {
-	case err != nil:
-		return "an address such as 10.0.0.200/24 or 2001:db8::200/64"
-	case a.Zone() != "":
-		return fmt.Sprintf("{address: %s/%s, interface: %s}", a.WithZone(""), cmp.Or(length, "64"), a.Zone())
-	case a.Is4():
-		return a.String() + "/24, with the prefix length of your subnet"
+	const example = "an address such as 10.0.0.200/24 or 2001:db8::200/64"
+	if err != nil {
+		return example
 	}
-	return a.String() + "/64, with the prefix length of your subnet"
+	if a.Zone() != "" {
+		return fmt.Sprintf("{address: %s/%s, interface: %s}", a.WithZone(""), cmp.Or(length, "64"), a.Zone())
+	}
+	vip := netip.PrefixFrom(a, 64)
+	if a.Unmap().Is4() {
+		vip = netip.PrefixFrom(a.Unmap(), 24)
+	}
+	if _, problem, _ := ParseVIP(vip.String()); problem != "" {
+		return example
+	}
+	return vip.String() + ", with the prefix length of your subnet"
 }
 
 // broadcastAddr returns the last address of an IPv4 network.
@@ -142,7 +148,7 @@ func ParseRouteDestination(s string) (p netip.Prefix, text, hint string) {
 // zero, which would match all traffic.
 func ParseRuleSelector(s string) (p netip.Prefix, text, hint string) {
 	p, text, hint = ParseNetwork(s)
-	if text == "" && p.Bits() == 0 {
+	if p.Bits() == 0 {
 		return p, "matches every address, so all of the host's traffic would use the table",
 			"use a VIP of the group, such as 10.0.0.200/32, or omit the key"
 	}
@@ -155,14 +161,14 @@ func ParseNextHop(s string) (a netip.Addr, text, hint string) {
 	case err != nil:
 		return a, "must be the IP address of a router" + IPv4ErrorDetail(s),
 			"use an address such as 10.0.0.254 or 2001:db8::1"
-	case a.Zone() != "":
-		return a, "must be an address without a zone",
-			"use " + a.WithZone("").String() + ", and add interface: " + a.Zone() + " to the route"
-	case a.Is4In6():
-		return a, msgIPv4Mapped, "use " + a.Unmap().String()
 	case !isRouterAddr(a):
 		return a, "must be the unicast address of a router on the link",
 			"use the address of the next hop, or omit the key and set interface"
+	case a.Zone() != "":
+		return a, "must be an address without a zone",
+			"use " + a.WithZone("").Unmap().String() + ", and add interface: " + a.Zone() + " to the route"
+	case a.Is4In6():
+		return a, msgIPv4Mapped, "use " + a.Unmap().String()
 	}
 	return a, "", ""
 }
@@ -174,17 +180,21 @@ func ParseUnicastPeer(s string) (a netip.Addr, text, hint string) {
 	case err != nil || a.Zone() != "":
 		return a, "must be the IP address of a router, without a port or zone" + IPv4ErrorDetail(s),
 			"use an address such as 10.0.0.2 or fe80::2"
-	case a.Is4In6():
-		return a, msgIPv4Mapped, "use " + a.Unmap().String()
 	case !isRouterAddr(a):
 		return a, "must be the unicast address of a router",
 			"use the address of the router's interface, or remove unicast to use multicast"
+	case a.Is4In6():
+		return a, msgIPv4Mapped, "use " + a.Unmap().String()
 	}
 	return a, "", ""
 }
 
-func isRouterAddr(a netip.Addr) bool {
-	return !a.IsUnspecified() && !a.IsMulticast() && !a.IsLoopback() && a != limitedBroadcast
+func isRouterAddr(a netip.Addr) bool { return isUnicast(a) && !a.IsLoopback() }
+
+// isUnicast reports whether a identifies one host, regardless of a zone or an IPv4-mapped form.
+func isUnicast(a netip.Addr) bool {
+	a = a.WithZone("").Unmap()
+	return !a.IsUnspecified() && !a.IsMulticast() && a != limitedBroadcast
 }
 
 // ParseRouteSource parses the source address of a route. It never fails: for invalid input it
@@ -206,24 +216,28 @@ func ParseAddrPort(s string) (p netip.AddrPort, text, hint string) {
 		host, _, _ := strings.Cut(s, ":")
 		return p, msgNotAddrPort + IPv4ErrorDetail(host), "use " + suggestAddrPort(s)
 	case p.Port() == 0:
-		return p, msgBadPort, "use " + yamlfile.Literal(netip.AddrPortFrom(p.Addr(), DefaultPort).String())
+		return p, msgBadPort, "use " + suggestNodeAddress(p.Addr(), DefaultPort)
 	case p.Addr().Zone() != "":
 		return p, "must not be a link-local address with a zone, because zones are local to one host",
 			"use a global or unique local address"
 	case p.Addr().Is4In6():
-		return p, msgIPv4Mapped, "use " + netip.AddrPortFrom(p.Addr().Unmap(), p.Port()).String()
-	case p.Addr().IsUnspecified() || p.Addr().IsMulticast() || p.Addr() == limitedBroadcast:
+		return p, msgIPv4Mapped, "use " + suggestNodeAddress(p.Addr(), p.Port())
+	case !isUnicast(p.Addr()):
 		return p, "must be a unicast address", "use the address at which the other nodes reach this one"
 	}
 	return p, "", ""
 }
 
 // splitUnbracketed splits an IPv6 address without brackets from a suffix that looks like a port,
-// but could also be the address's last group. The returned port includes the colon.
-func splitUnbracketed(s string) (host netip.Addr, port string, ok bool) {
+// but could also be the address's last group.
+func splitUnbracketed(s string) (host netip.Addr, port uint16, ok bool) {
 	i := max(0, strings.LastIndexByte(s, ':'))
 	host, err := netip.ParseAddr(s[:i])
-	return host, s[i:], err == nil && len(s)-i > 4 && isPort(s[i+1:])
+	if err != nil || len(s)-i <= 4 {
+		return host, 0, false
+	}
+	n, err := strconv.ParseUint(s[i+1:], 10, 16)
+	return host, uint16(n), err == nil && n != 0
 }
 
 // WithDefaultPort appends DefaultPort to an IP address. It returns s unchanged if s is not an IP
@@ -238,14 +252,22 @@ func WithDefaultPort(s string) string {
 
 func suggestAddrPort(s string) string {
 	if host, port, ok := splitUnbracketed(s); ok {
-		return yamlfile.Literal("[" + host.String() + "]" + port)
+		return suggestNodeAddress(host, port)
 	}
 	host, _, _ := strings.Cut(s, "/")
 	if a, err := netip.ParseAddr(strings.Trim(host, "[]")); err == nil {
-		return yamlfile.Literal(netip.AddrPortFrom(a, DefaultPort).String())
+		return suggestNodeAddress(a, DefaultPort)
 	}
 	return fmt.Sprintf("an IP address (not a hostname) and a port, such as 10.0.0.1:%d or \"[fd00::1]:%d\"",
 		DefaultPort, DefaultPort)
+}
+
+// suggestNodeAddress returns a with the port, or an example if a cannot be a node address.
+func suggestNodeAddress(a netip.Addr, port uint16) string {
+	if a.Zone() != "" || !isUnicast(a) {
+		return fmt.Sprintf("a value such as 10.0.0.1:%d", port)
+	}
+	return yamlfile.Literal(netip.AddrPortFrom(a.Unmap(), port).String())
 }
 
 // ParseHTTPAddress parses the listen address in the http key. An empty string is valid and disables
@@ -262,15 +284,24 @@ func ParseHTTPAddress(s string) (address, text, hint string) {
 	switch {
 	case p.Port() == 0:
 		text = msgBadPort
-		hint = "use " + yamlfile.Literal(netip.AddrPortFrom(a, SuggestedHTTPPort).String())
+		hint = "use " + suggestListenAddress(a, SuggestedHTTPPort)
 	case a.Is4In6():
 		text = msgIPv4Mapped
-		hint = "use " + netip.AddrPortFrom(a.Unmap(), p.Port()).String()
+		hint = "use " + suggestListenAddress(a, p.Port())
 	case a.IsMulticast() || a == limitedBroadcast:
 		text = "must be an address of this host"
 		hint = fmt.Sprintf("use 127.0.0.1:%d for local access only", p.Port())
 	}
 	return p.String(), text, hint
+}
+
+// suggestListenAddress returns a with the port, or an example if no server can listen on a.
+func suggestListenAddress(a netip.Addr, port uint16) string {
+	a = a.Unmap()
+	if a.IsMulticast() || a == limitedBroadcast {
+		return fmt.Sprintf("a value such as 127.0.0.1:%d", port)
+	}
+	return yamlfile.Literal(netip.AddrPortFrom(a, port).String())
 }
 
 func suggestHTTPAddress(s string) string {
@@ -281,7 +312,7 @@ func suggestHTTPAddress(s string) string {
 			return "127.0.0.1:" + port
 		}
 	} else if a, err := netip.ParseAddr(s); err == nil {
-		return yamlfile.Literal(netip.AddrPortFrom(a, SuggestedHTTPPort).String())
+		return suggestListenAddress(a, SuggestedHTTPPort)
 	} else if isPort(s) {
 		return "127.0.0.1:" + s
 	}

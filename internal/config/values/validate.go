@@ -138,8 +138,24 @@ func CheckVRRPPassword(s string) (text, hint string) {
 	return "", ""
 }
 
+// suggestIfValid returns a hint to use a corrected value, or fallback if check rejects that too.
+// If check calls suggestIfValid, each correction must remove a fault, so that the recursion ends.
+func suggestIfValid(corrected string, check func(string) (text, hint string), fallback string) string {
+	if problem, _ := check(corrected); problem != "" {
+		return fallback
+	}
+	return "use " + yamlfile.Literal(corrected)
+}
+
+// Hints for values that have no valid correction.
+const (
+	hintURL     = "use a URL such as http://127.0.0.1:8080/health or \"https://[::1]/\""
+	hintHost    = "use a value such as 10.0.0.8, fe80::8%eth0 or db.example.org"
+	hintProcess = "use the program name, such as nginx"
+	hintUnit    = "use a name such as nginx.service"
+)
+
 func CheckURL(s string) (text, hint string) {
-	const example = "use a URL such as http://127.0.0.1:8080/health or \"https://[::1]/\""
 	if !strings.HasPrefix(s, "http://") && !strings.HasPrefix(s, "https://") {
 		return checkScheme(s)
 	}
@@ -148,15 +164,15 @@ func CheckURL(s string) (text, hint string) {
 		if inner, ok := err.(*url.Error); ok {
 			err = inner.Err
 		}
-		return "must be a URL: " + err.Error(), example
+		return "must be a URL: " + err.Error(), hintURL
 	}
 	switch port := u.Port(); {
 	case u.Hostname() == "" && port == "": // a port without a host refers to the node address
-		return "has no host", example
+		return "has no host", hintURL
 	case strings.ContainsFunc(s, unicode.IsSpace):
-		return "must not contain spaces", "use " + yamlfile.Literal(strings.Join(strings.Fields(s), "%20"))
+		return "must not contain spaces", suggestIfValid(strings.Join(strings.Fields(s), "%20"), CheckURL, hintURL)
 	case port != "" && !isPort(port):
-		return "must have a port from 1 to 65535", example
+		return "must have a port from 1 to 65535", hintURL
 	}
 	return "", ""
 }
@@ -167,12 +183,12 @@ func checkScheme(s string) (text, hint string) {
 	text = "must start with http:// or https://"
 	scheme, _, ok := strings.Cut(strings.ToLower(s), "://")
 	switch {
-	case ok && strings.HasPrefix(scheme, "http"):
-		return text + " in lower case", "use " + yamlfile.Literal(scheme+s[len(scheme):])
+	case ok && (scheme == "http" || scheme == "https"):
+		return text + " in lower case", suggestIfValid(scheme+s[len(scheme):], CheckURL, hintURL)
 	case ok || s == "":
 		return text, "use a URL such as http://127.0.0.1:8080/health; for other protocols, use tcp: HOST:PORT"
 	}
-	return text, "use " + yamlfile.Literal("http://"+strings.TrimLeft(s, "/"))
+	return text, suggestIfValid("http://"+strings.TrimLeft(s, "/"), CheckURL, hintURL)
 }
 
 func isPort(s string) bool {
@@ -196,9 +212,7 @@ func CheckHostPort(s string) (text, hint string) {
 	hint = "use a value such as 127.0.0.1:5432, \"[::1]:5432\" or db.example.org:5432"
 	if m := servicePort.FindStringSubmatch(s); m != nil {
 		if addr := net.JoinHostPort(cmp.Or(m[1], "127.0.0.1"), m[2]); addr != s {
-			if problem, _ := CheckHostPort(addr); problem == "" {
-				hint = "use " + yamlfile.Literal(addr)
-			}
+			hint = suggestIfValid(addr, CheckHostPort, hint)
 		}
 	}
 	switch {
@@ -219,8 +233,7 @@ func CheckHostPort(s string) (text, hint string) {
 
 func CheckHost(s string) (text, hint string) {
 	if host, _, err := net.SplitHostPort(s); err == nil {
-		return "must be an IP address or hostname without a port",
-			"use " + yamlfile.Printable(host)
+		return "must be an IP address or hostname without a port", suggestIfValid(host, checkUnicastHost, hintHost)
 	}
 	return checkUnicastHost(s)
 }
@@ -232,7 +245,7 @@ func checkUnicastHost(s string) (text, hint string) {
 	case err == nil && (a.IsMulticast() || a.IsUnspecified() || a == limitedBroadcast):
 		return "must be a unicast address", "use 127.0.0.1 or ::1 for this host"
 	case err != nil && !isHostName(s):
-		return "must be an IP address or hostname", "use a value such as 10.0.0.8, fe80::8%eth0 or db.example.org"
+		return "must be an IP address or hostname", hintHost
 	}
 	return "", ""
 }
@@ -264,12 +277,14 @@ func CheckUser(s string) (text, hint string) {
 func CheckProcessName(s string) (text, hint string) {
 	switch {
 	case s == "":
-		return "is empty", "use the program name, such as nginx"
-	case strings.ContainsAny(s, "/\r\n\x00") || len(s) > 255:
+		return "is empty", hintProcess
+	case strings.Contains(s, "/"):
 		return "must be a program name without a directory",
-			"use " + yamlfile.Printable(s[strings.LastIndex(s, "/")+1:])
+			suggestIfValid(s[strings.LastIndex(s, "/")+1:], CheckProcessName, hintProcess)
+	case strings.ContainsAny(s, "\r\n\x00") || len(s) > 255:
+		return "must be a program name of at most 255 bytes on one line", hintProcess
 	case strings.TrimRight(s, ".,;") != s:
-		return "must not end with punctuation", "use the program name, such as nginx"
+		return "must not end with punctuation", hintProcess
 	}
 	return "", ""
 }
@@ -287,14 +302,13 @@ func CheckUnit(s string) (text, hint string) {
 	lowerExt := strings.ToLower(ext)
 	switch {
 	case len(s) > 255 || !unitName.MatchString(s):
-		return "must be a systemd unit name of at most 255 letters, digits and :-_.\\@",
-			"use a name such as nginx.service"
+		return "must be a systemd unit name of at most 255 letters, digits and :-_.\\@", hintUnit
 	case slices.Contains(unitTypes, lowerExt) && ext != lowerExt:
-		return "must have a lower-case suffix", "use " + name + lowerExt
+		return "must have a lower-case suffix", suggestIfValid(name+lowerExt, CheckUnit, hintUnit)
 	case !slices.Contains(unitTypes, ext):
-		return "must include the unit type suffix", "use " + s + ".service"
+		return "must include the unit type suffix", suggestIfValid(s+".service", CheckUnit, hintUnit)
 	case name == "":
-		return "must have a name before the suffix", "use a name such as nginx.service"
+		return "must have a name before the suffix", hintUnit
 	case strings.HasSuffix(name, "@"):
 		return "is a template unit, and only its instances can be active", "use " + name + "NAME" + ext
 	}

@@ -50,10 +50,7 @@ const (
 // Render formats the error for the terminal s, followed by the offending line of the file and a
 // marker under the position.
 func (e *Error) Render(s termui.Screen) string {
-	msg := e.Error()
-	if location, rest, ok := strings.Cut(msg, e.Text); ok {
-		msg = s.Render(termui.Strong, location) + s.Render(termui.Bad, e.Text) + rest
-	}
+	msg := e.headline(s)
 	line, mark := e.excerpt(s.Width - len("      | …") - 1)
 	if mark == "" {
 		return msg
@@ -124,7 +121,7 @@ func (e *Error) markLen(rest []rune) int {
 	if value := []rune(e.Value); len(value) > 0 && len(value) <= len(rest) && slices.Equal(value, rest[:len(value)]) {
 		return len(value)
 	}
-	if e.Path == "" || e.Text == msgRequired || len(rest) == 0 {
+	if e.Path == "" || e.missingKey || len(rest) == 0 {
 		return 1
 	}
 	if rest[0] == '"' || rest[0] == '\'' {
