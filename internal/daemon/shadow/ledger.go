@@ -7,15 +7,12 @@ package shadow
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/quorate/quorate/election"
-	"github.com/quorate/quorate/internal/util/humanize"
 )
 
 // maxListEntries limits the length of each list in a report, because a node can run in shadow mode
@@ -261,40 +258,29 @@ func (l *Ledger) evaluate(now time.Time, g *groupRecord, def Group) (verdict, ac
 	})
 	since = now
 	var overlap Overlap
-	var texts, nodes []string
+	var hosts []holder
+	var nodes []string
 	for _, s := range active {
-		node := l.nodeName(s.From)
-		suffix := fmt.Sprintf(" (priority %d)", s.Priority)
-		text := s.From.String() + suffix
-		if !s.From.IsValid() {
-			node = l.node
-			text = fmt.Sprintf("%s (this host, on %s)", node, humanize.Join(def.LocalInterfaces))
-		} else if node != "" {
-			text = fmt.Sprintf("%s (%s, priority %d)", node, s.From, s.Priority)
-		}
+		host := l.holderOf(s, def)
 		if s.first.After(g.comparedAt) {
 			since = s.first
 		}
 		if slices.ContainsFunc(active, s.competesWith) {
-			overlap.Hosts = append(overlap.Hosts, text)
+			overlap.Hosts = append(overlap.Hosts, host.String())
 			overlap.At = later(overlap.At, s.first)
 			overlap.Until = later(overlap.Until, s.last)
 		}
-		// Merge consecutive senders with the same priority: they are probably one router with an
-		// address in each family.
-		if last := len(texts) - 1; last >= 0 && strings.HasSuffix(texts[last], suffix) {
-			texts[last] = strings.TrimSuffix(texts[last], suffix) + " and " + text
-		} else if !slices.Contains(nodes, node) || node == "" {
-			texts = append(texts, text)
+		if host.node == "" || !slices.Contains(nodes, host.node) {
+			hosts = append(hosts, host)
 		}
-		nodes = append(nodes, node)
+		nodes = append(nodes, host.node)
 	}
 	if n := len(g.Overlaps); n > 0 && g.Overlaps[n-1].At.Equal(overlap.At) {
 		g.Overlaps[n-1] = overlap
 	} else if overlap.Hosts != nil {
 		appendBounded(g, &g.Overlaps, overlap)
 	}
-	actual = strings.Join(texts, " and ")
+	actual = describeHolders(hosts)
 	nodes = slices.Compact(nodes)
 	switch {
 	case !def.Decided, len(nodes) == 0 && now.Sub(l.startedAt) < def.MaxSilence():
