@@ -50,8 +50,11 @@ type healthSummary struct {
 	pending []string
 	// weightedFailing describes the failing health checks and tracked interfaces with a nonzero
 	// weight. They only affect the priority.
-	weightedFailing    []string
-	priorityAdjustment int
+	weightedFailing []string
+	// failingNames and weightedNames say what fails, such as "check nginx", without the reason or a
+	// program's output. They correspond to failing and weightedFailing.
+	failingNames, weightedNames []string
+	priorityAdjustment          int
 }
 
 // healthStatus evaluates the group's health checks and tracked interfaces. The result is empty on a
@@ -120,12 +123,12 @@ func (g *group) isOtherRoleExpected() bool {
 }
 
 func (s *healthSummary) add(weight int, pass bool, subject, reason string) {
-	if !pass {
-		list := &s.weightedFailing
-		if weight == 0 {
-			list = &s.failing
-		}
-		*list = append(*list, subject+": "+reason)
+	if !pass && weight == 0 {
+		s.failing = append(s.failing, subject+": "+reason)
+		s.failingNames = append(s.failingNames, subject)
+	} else if !pass {
+		s.weightedFailing = append(s.weightedFailing, subject+": "+reason)
+		s.weightedNames = append(s.weightedNames, subject)
 	}
 	if weight > 0 && pass || weight < 0 && !pass {
 		s.priorityAdjustment += weight

@@ -36,6 +36,7 @@ type ownerCheckState struct {
 	healthySince   election.Instant // since when all health checks have passed; zero if they do not
 
 	failure     string           // the most recent failure, as "check NAME: reason"
+	failedCheck string           // the name of the health check in failure
 	failedAt    election.Instant // when a failure was last seen in this run; zero if never
 	failedEpoch uint64           // the assignment at that time
 
@@ -150,6 +151,7 @@ func (g *group) updateOwnerChecks() {
 			end = min(end, now)
 		} else if known && now >= end {
 			s.failure = "check " + def.Name + ": " + r.Reason
+			s.failedCheck = def.Name
 			s.failedAt = now
 			s.failedEpoch = g.assignment().Epoch
 		}
@@ -191,14 +193,18 @@ func (g *group) addOwnerCheckStatus(out *healthSummary, def *fsm.Check) {
 func (g *group) addBackoffStatus(out *healthSummary) {
 	until := g.ownerChecks.backoffUntil
 	failure := g.ownerChecks.failure
+	name := "check " + g.ownerChecks.failedCheck
 	if g.isBackingOffFromStart() {
 		until = g.startBackoffEnd()
-		failure = "the before_active hook: " + g.startBackoff.failure
+		name = "the before_active hook"
+		failure = name + ": " + g.startBackoff.failure
 	} else if g.shared.Now >= until || g.isRetryingService() {
 		return
 	}
 	left := until.Sub(g.shared.Now).Round(time.Second)
-	out.failing = append(out.failing, fmt.Sprintf("backing off for another %s after a failure of %s", left, failure))
+	backoff := fmt.Sprintf("backing off for another %s after a failure of ", left)
+	out.failing = append(out.failing, backoff+failure)
+	out.failingNames = append(out.failingNames, backoff+name)
 	out.backingOff = true
 }
 

@@ -56,20 +56,17 @@ func (gs *Groups) UpdateTimings() (r fsm.Report) {
 }
 
 // failedChecks returns the names of the health checks that caused the group to leave this node, or
-// "" if it left for another reason. It strips the checks' output, which only users of this node may
+// "" if it left for another reason. It omits the checks' output, which only users of this node may
 // see.
 func (g *group) failedChecks() string {
 	health := g.healthStatus()
-	names := health.failing
+	names := health.failingNames
 	switch g.assignment().Reason {
 	case fsm.ReasonCheck, fsm.ReasonNoHealthyNode:
 	case fsm.ReasonPreempt:
-		names = health.weightedFailing
+		names = health.weightedNames
 	default:
 		return ""
-	}
-	for i := range names {
-		names[i], _, _ = strings.Cut(names[i], ": ")
 	}
 	return strings.Join(names, ", ")
 }
