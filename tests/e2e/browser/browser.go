@@ -111,9 +111,8 @@ func (b *Browser) Reload() error { return chromedp.Do(b.ctx, chromedp.Reload()) 
 // Type sends key presses, named as in chromedp's kb package.
 func (b *Browser) Type(keys string) error { return chromedp.Do(b.ctx, chromedp.KeyEvent(keys)) }
 
-// Screenshot returns a PNG of the page as rendered in vp. It captures the full page unless
-// viewportOnly is set.
-func (b *Browser) Screenshot(vp Viewport, viewportOnly bool) ([]byte, error) {
+// SetViewport makes the browser render the page in vp.
+func (b *Browser) SetViewport(vp Viewport) error {
 	scheme := "light"
 	size := []chromedp.EmulateViewportOption{chromedp.EmulateScale(1)}
 	if vp.Dark {
@@ -131,7 +130,16 @@ func (b *Browser) Screenshot(vp Viewport, viewportOnly bool) ([]byte, error) {
 		// Wait for the timeline lanes, which are redrawn every second.
 		chromedp.Sleep(1500*time.Millisecond))
 	if err != nil {
-		return nil, fmt.Errorf("emulate the viewport %s: %w", vp.Name, err)
+		return fmt.Errorf("emulate the viewport %s: %w", vp.Name, err)
+	}
+	return nil
+}
+
+// Screenshot returns a PNG of the page as rendered in vp. It captures the full page unless
+// viewportOnly is set.
+func (b *Browser) Screenshot(vp Viewport, viewportOnly bool) ([]byte, error) {
+	if err := b.SetViewport(vp); err != nil {
+		return nil, err
 	}
 	capture := chromedp.FullScreenshot(100)
 	if viewportOnly {

@@ -206,20 +206,26 @@ func healthyNode(now time.Time) *fakeNode {
 // openPage serves a node's web UI and opens it in a browser. stopServer stops serving it.
 func openPage(t *testing.T, n *fakeNode) (b *Browser, stopServer func()) {
 	t.Helper()
-	path := FindChromium()
-	if path == "" {
-		t.Skip("Chromium is not installed: apt-get install chromium")
-	}
 	s, err := api.ListenHTTP("127.0.0.1:0", n, http.NotFoundHandler(), api.Options{
 		Version: "1.2.3",
 		Log:     slog.New(slog.DiscardHandler),
 	})
 	must.Do(t, err)
 	stopServer = background.Run(t, s.Run)
-	b, closeBrowser, err := Open(t.Context(), path, "http://"+s.Address()+"/")
+	return openURL(t, "http://"+s.Address()+"/"), stopServer
+}
+
+// openURL opens a page in a browser, or skips the test if there is none.
+func openURL(t *testing.T, url string) *Browser {
+	t.Helper()
+	path := FindChromium()
+	if path == "" {
+		t.Skip("Chromium is not installed: apt-get install chromium")
+	}
+	b, closeBrowser, err := Open(t.Context(), path, url)
 	must.Do(t, err)
 	t.Cleanup(closeBrowser)
-	return b, stopServer
+	return b
 }
 
 // until waits until a JavaScript expression is true in the page.
@@ -260,6 +266,7 @@ func TestPage(t *testing.T) {
 	until(t, b, `[...document.querySelectorAll('#groups b')].some((e) => e.textContent == `+"`"+hostileName+"`"+
 		`) && !document.querySelector('img')`)
 	until(t, b, `document.querySelector('#outside').children.length == 1`) // the cluster member is not listed
+	until(t, b, `!document.querySelector('#vrrp').hidden`)
 	saveScreenshots(t, b, "ok")
 
 	until(t, b, `document.querySelector('.event')`) // an event must exist before one can be selected

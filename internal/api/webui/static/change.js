@@ -1,5 +1,5 @@
 // Formats a cluster event, as a one-line summary and in detail.
-import { h, length, moment } from './dom.js';
+import { h, length, moment, plain, prose } from './dom.js';
 
 // The phases of an owner change, in order, with the condition that ends each.
 export const phases = [
@@ -72,14 +72,15 @@ export const startUnknown = (e) => e.outage_at_least_ms !== undefined || e.kind 
 export const hurt = (e) => startUnknown(e) || e.outage_ms > 0 && (e.kind === 'reopened' || lost.has(e.reason));
 
 // line describes an event in one line, for screen readers.
-export const line = (e) => [moment(e.at), subject(e), what(e), e.reason, e.by && `by ${e.by}`, dark(e), e.cause?.message].filter(Boolean).join(', ');
+export const line = (e) => plain([moment(e.at), subject(e), what(e), e.reason, e.by && `by ${e.by}`, dark(e), e.cause?.message]
+  .filter(Boolean).join(', '));
 
 // shown renders the details of a change: cause, outage and phases.
 export function shown(e, reasons, close, zoom) {
   const of = parts(e), total = of.reduce((sum, p) => sum + p.ms, 0);
   const box = h('div', {},
     h('div', { class: 'bar' },
-      h('h3', {}, `${subject(e)}: ${what(e)}`),
+      h('h3', {}, `${subject(e)}: `, ...prose(what(e))),
       h('div', { class: 'tools' },
         isOwner(e) && e.outage_ms !== undefined ? h('button', { click: zoom }, 'Zoom to outage') : '',
         h('button', { click: close, 'aria-label': 'Close' }, '×'))),
@@ -103,7 +104,7 @@ export function shown(e, reasons, close, zoom) {
   return box;
 }
 
-const row = (name, value) => value ? [h('dt', {}, name), h('dd', {}, value)] : [];
+const row = (name, value) => value ? [h('dt', {}, name), h('dd', {}, ...prose(value))] : [];
 
 function outageUnknown(e) {
   if (!e.from && e.kind === 'owner') return 'the group had no previous owner';

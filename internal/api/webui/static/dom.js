@@ -14,9 +14,17 @@ export function h(tag, attributes = {}, ...children) {
   return e;
 }
 
-// say sets an element's text, and hides it when there is none. What is unchanged is left alone, so that a selection stays.
+// prose returns the children that display a message, in which backticks enclose a command.
+export const prose = (text) => text.split(/`([^`]+)`/).map((part, i) => i % 2 ? h('code', {}, part) : part);
+
+// plain returns a message without its markup, for titles and labels.
+export const plain = (text) => h('span', {}, ...prose(text)).textContent;
+
+// say shows a message in an element, and hides the element if the message is empty. An unchanged
+// message is left alone, so that a selection stays.
 export function say(e, text) {
-  if (e.textContent !== text) e.textContent = text;
+  if (e.dataset.text !== text) e.replaceChildren(...prose(text));
+  e.dataset.text = text;
   e.hidden = text === '';
 }
 

@@ -1,5 +1,5 @@
 // Entry point: subscribes to the node's live stream, stores its state and renders the page.
-import { $, h, moment, say, sync } from './dom.js';
+import { $, h, moment, prose, say, sync } from './dom.js';
 import { dark, hurt, key, line, subject, what } from './change.js';
 import { answered, findings, groups, head, margins, nodes, outside } from './tables.js';
 import { Timeline } from './timeline.js';
@@ -64,12 +64,13 @@ function first() {
   const before = live ? ` Showing the state at ${moment(live.at, 0)}.` : '';
   document.body.classList.toggle('old', quiet > patience || seen.silent !== '');
   if (quiet > patience) {
-    head('no answer', `no data from ${node} for ${Math.round(quiet / 1000)} s`, `run quorate status on another node, and on ${node} to check whether its daemon is running`,
+    head('no-data', 'no answer', `no data from ${node} for ${Math.round(quiet / 1000)} s`, `run quorate status on another node, and on ${node} to check whether its daemon is running`,
       `Reconnecting automatically.${before}`);
   } else if (seen.silent) {
-    head('no answer', `the daemon on ${node} is running but does not respond`, `run quorate status on another node, and check the daemon's log on ${node}`, `${seen.silent}.${before}`);
+    head('silent', 'no answer', `the daemon on ${node} is running but does not respond`, `run quorate status on another node, and check the daemon's log on ${node}`, `${seen.silent}.${before}`);
   } else if (live) {
-    head(live.verdict, live.what, live.do ?? '', live.basis);
+    const [worst] = live.findings;
+    head([live.verdict, worst?.id, worst?.group].join(' '), live.verdict, live.what, live.do ?? '', live.basis);
   }
 }
 
@@ -81,7 +82,7 @@ function draw() {
   findings(live.findings);
   groups(live.status, seen.leases, $('find').value.trim().toLowerCase());
   nodes(live.status);
-  outside(live.outside);
+  outside(live.status, live.outside);
   timeline.set(live.status, changes, seen.reasons, now());
   events(changes);
   say($('from'), `Served by ${live.status.node}. Times are in your browser's time zone.`);
@@ -92,7 +93,7 @@ function events(changes) {
   const latest = changes.toReversed(), some = seen.allEvents ? latest : latest.slice(0, fewEvents);
   sync($('events'), some, key, (e) => [e, timeline.chosen === key(e)], (e) =>
     h('li', {}, h('button', { class: 'event', 'aria-label': line(e), 'aria-pressed': timeline.chosen === key(e), click: () => choose(e) },
-      h('time', { class: 'soft' }, moment(e.at)), h('b', {}, subject(e)), h('span', {}, what(e)),
+      h('time', { class: 'soft' }, moment(e.at)), h('b', {}, subject(e)), h('span', {}, ...prose(what(e))),
       h('span', { class: 'soft' }, e.by ? `by ${e.by}` : e.reason ?? ''), h('span', { class: hurt(e) ? 'dark hurt' : 'dark' }, dark(e)))));
   say($('more-events'), latest.length > fewEvents ? (seen.allEvents ? 'Show fewer' : `Show all ${latest.length}`) : '');
 }

@@ -1,5 +1,5 @@
 // Renders the page's lists: findings, groups, nodes and external VRRP routers.
-import { $, h, length, moment, say, sync } from './dom.js';
+import { $, h, length, moment, plain, prose, say, sync } from './dom.js';
 
 // colours gives each node one of the seven colours, by the order of the names.
 export function colours(status) {
@@ -9,34 +9,50 @@ export function colours(status) {
 
 export const chip = (name, colour) => h('span', { class: `chip ${colour(name)}` }, name);
 
-export function head(grade, what, todo, basis) {
+// head renders the headline. topic identifies what it reports, regardless of the wording.
+export function head(topic, grade, what, todo, basis) {
   $('head').dataset.grade = grade;
   say($('grade'), grade.toUpperCase());
   say($('what'), what);
   say($('basis'), basis);
   say($('do'), todo && `Fix: ${todo}`);
-  document.title = `${grade.toUpperCase()}: ${what}`;
-  // Notify screen readers when the message changes, but not when only its numbers do.
-  const said = `${grade}: ${what}`, same = (text) => text.replace(/[\d.]+/g, '');
-  if (same($('said').textContent) !== same(said)) $('said').textContent = said;
+  document.title = `${grade.toUpperCase()}: ${plain(what)}`;
+  // Notify screen readers of a new topic only, because the numbers in a message change every second.
+  if ($('said').dataset.topic !== topic) $('said').textContent = `${grade}: ${plain(what)}`;
+  $('said').dataset.topic = topic;
 }
 
-export function findings([, ...more]) { // the headline shows the most severe one
+// findings lists the findings, except the first, which is the headline, and those that another explains.
+export function findings(all) {
+  const more = all.slice(1).filter((f) => !f.caused_by?.length);
   $('findings').hidden = more.length === 0;
-  sync($('finding-list'), more, (f) => f.what, (f) => f, (f) =>
-    h('li', {}, h('b', { class: `grade ${f.grade}` }, f.grade), ' ', f.what, f.do ? h('p', { class: 'soft' }, f.do) : ''));
+  sync($('finding-list'), more, (f) => String(more.indexOf(f)), (f) => f, (f) =>
+    h('li', {}, h('b', { class: `grade ${f.grade}` }, f.grade), ' ', ...prose(f.what),
+      f.do ? h('p', { class: 'soft' }, ...prose(f.do)) : ''));
 }
 
 // answered reports whether any node serves a group, as far as this node knows.
 export const answered = (v) => v.open || v.presumed_open || v.state === 'active';
 
+// condition returns the label that a group gets unless it is known to be healthy, with the style of
+// the label and of the row.
+function condition(v) {
+  if (!answered(v)) return { label: 'VIP down', style: 'bad', row: 'dark' };
+  if (v.presumed_open) return { label: 'state unknown', style: 'soft', row: 'unknown' };
+  if (v.owner_failing) return { label: 'unhealthy', style: 'bad', row: 'dark' };
+  return undefined;
+}
+
 // problems describes a group's problems, each with the node on which it occurs. The group's own
 // fields describe the node that serves this page, which need not be the owner.
 function problems(status, v) {
-  const failsCheck = (m) => m.name !== status.node && m.unfit?.['check-failed']?.includes(v.name);
-  const remote = status.members.filter(failsCheck).map((m) => `On ${m.name}: a health check is failing`);
-  const local = v.problem ? [`On ${status.node}: ${v.problem}`] : [];
-  return [...hookProblems(status, v), ...local, ...remote];
+  const failsCheck = (m) => m.unfit?.['check-failed']?.includes(v.name);
+  const texts = new Map(); // by node; a failing owner comes first
+  const failing = 'a health check is failing';
+  if (v.owner_failing) texts.set(v.owner || status.node, failing);
+  if (v.problem) texts.set(status.node, v.problem);
+  for (const m of status.members.filter((m) => m.name !== status.node && failsCheck(m))) texts.set(m.name, failing);
+  return [...hookProblems(status, v), ...[...texts].map(([node, text]) => `On ${node}: ${text}`)];
 }
 
 // hookProblems describes the hooks of a group that have failed, or that its owner waits for.
@@ -53,19 +69,20 @@ function hookProblems(status, v) {
 export function groups(status, leases, find) {
   const colour = colours(status), alone = status.election === 'vrrp';
   const wanted = status.vips.filter((v) => [v.name, v.owner, ...v.addresses].some((t) => t.toLowerCase().includes(find)));
-  const bad = (v) => answered(v) && problems(status, v).length === 0 && !v.without_proof ? 1 : 0;
+  const bad = (v) => !condition(v) && problems(status, v).length === 0 && !v.without_proof ? 1 : 0;
   wanted.sort((a, b) => bad(a) - bad(b) || (a.name < b.name ? -1 : 1));
   $('find').hidden = status.vips.length < 8;
-  const shown = (v) => [v.addresses, v.owner, v.state, answered(v), problems(status, v), v.without_proof, v.since, v.reason, colour(v.owner)];
-  sync($('groups'), wanted, (v) => v.name, shown, (v) => h('li', { class: answered(v) ? 'group' : 'group dark' },
+  const shown = (v) => [v.addresses, v.owner, v.state, condition(v), problems(status, v), v.without_proof, v.since, v.reason, colour(v.owner)];
+  const label = (c) => c && h('b', { class: c.style }, ` ${c.label}`);
+  sync($('groups'), wanted, (v) => v.name, shown, (v) => h('li', { class: `group ${condition(v)?.row ?? ''}` },
     h('b', {}, v.name),
     h('span', { class: 'soft addresses' }, v.addresses.join(', ')),
     alone ? h('span', {}, `${v.state} here`)
-      : h('span', {}, v.owner ? chip(v.owner, colour) : 'nobody', answered(v) ? '' : h('b', { class: 'bad' }, ' VIP down')),
+      : h('span', {}, v.owner ? chip(v.owner, colour) : 'nobody', label(condition(v))),
     alone ? '' : h('span', { class: 'lease' }, h('i', { 'aria-hidden': 'true' }, h('i', { class: colour(v.owner) })), h('span', {})),
     v.since ? h('span', { class: 'soft since' }, `since ${moment(v.since, 0)}`, v.reason ? ` (${v.reason})` : '') : '',
     v.without_proof ? h('p', { class: 'bad' }, `Held on ${status.node} without quorum: another node may hold it too.`) : '',
-    ...problems(status, v).map((text) => h('p', { class: 'bad' }, text))));
+    ...problems(status, v).map((text) => h('p', { class: 'bad' }, ...prose(text)))));
   margins(leases, status.lease_ms);
 }
 
@@ -77,7 +94,8 @@ export function margins(leases, whole) {
     const left = Math.min(leases[row.dataset.key] ?? 0, whole);
     bar.style.transform = `scaleX(${whole ? left / whole : 0})`;
     bar.classList.toggle('low', left < whole / 3);
-    bar.parentNode.nextSibling.textContent = left > 0 ? `${length(left)} left` : 'no lease';
+    const none = row.classList.contains('unknown') ? 'unknown' : 'no lease';
+    bar.parentNode.nextSibling.textContent = left > 0 ? `${length(left)} left` : none;
   }
 }
 
@@ -93,7 +111,9 @@ export function nodes(status) {
       h('span', { class: 'soft' }, `${owns(m)} ${owns(m) === 1 ? 'group' : 'groups'}`)));
 }
 
-export function outside(all) {
+// outside lists the external VRRP routers. The section is hidden unless VRRP is in use.
+export function outside(status, all) {
+  $('vrrp').hidden = all.length === 0 && !status.vips.some((v) => v.vrrp);
   $('outside-none').hidden = all.length > 0;
   const priority = (r) => r.priority === undefined ? '' : `, priority ${r.priority}`;
   sync($('outside'), all, (r) => [r.device, r.family, r.vrid, r.address, r.version].join(' '),
@@ -102,6 +122,6 @@ export function outside(all) {
         h('span', {}, r.speaking ? 'active' : 'silent', priority(r)),
         h('span', { class: 'soft' }, (r.addresses ?? []).join(', ')),
         ...(r.differences ?? []).map((d) => h('p', { class: d.breaks ? 'bad' : 'soft' },
-          `${d.group}: ${d.field} is ${d.there} on that router and ${d.here} on this node. ${d.advice}`)),
-        r.last_refusal ? h('p', { class: 'bad' }, `rejected: ${r.last_refusal.text}`) : ''));
+          `${d.group}: ${d.field} is ${d.there} on that router and ${d.here} on this node. `, ...prose(d.advice ?? ''))),
+        r.last_refusal ? h('p', { class: 'bad' }, 'rejected: ', ...prose(r.last_refusal.text)) : ''));
 }

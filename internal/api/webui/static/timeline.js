@@ -4,6 +4,8 @@ import { dark, hurt, isOwner, key, line, parts, shown, startUnknown, subject } f
 import { answered, colours } from './tables.js';
 
 const fewLanes = 12;
+const markSpacing = 36; // pixels; closer changes share a marker, so that counters cannot overlap
+const maxCount = 99; // the highest number that fits a counter
 const least = 20, most = 400 * 86_400_000; // of the time that is shown, in milliseconds
 
 export class Timeline {
@@ -30,6 +32,7 @@ export class Timeline {
       this.zoom(Math.exp(e.deltaY / 200), this.at(e.clientX));
     }, { passive: false });
     lanes.onpointerdown = (e) => this.drag(e);
+    addEventListener('resize', () => this.draw());
   }
 
   // set takes what is known now. now is the clock of the node.
@@ -105,6 +108,8 @@ export class Timeline {
 
   draw() {
     if (!this.status) return;
+    // No track exists before the first drawing, but a track takes more than half of a lane.
+    this.trackWidth = $('lanes').querySelector('.track')?.clientWidth ?? $('lanes').clientWidth / 2;
     const lanes = this.lanes(), colour = colours(this.status);
     sync($('lanes'), [...lanes, { name: '', axis: true }], (l) => l.name, (l) => this.picture(l, colour), (l) => this.lane(l, colour));
     const groups = this.status.vips.length;
@@ -147,7 +152,8 @@ export class Timeline {
     if (lane.vip) this.owners(lane, bar);
     for (const e of lane.changes.filter((e) => this.inside(e))) {
       const at = round(x(gap(e)[1])), last = out.marks.at(-1);
-      if (last && at - last.x < 1.2) last.all.push(key(e)); else out.marks.push({ x: at, all: [key(e)] });
+      const touchesLast = last && (at - last.x) / 100 * this.trackWidth < markSpacing;
+      if (touchesLast) last.all.push(key(e)); else out.marks.push({ x: at, all: [key(e)] });
     }
     for (const m of out.marks) {
       m.chosen = m.all.includes(this.chosen);
@@ -190,8 +196,9 @@ export class Timeline {
     for (const m of marks) {
       const of = m.all.map((k) => this.changes.find((e) => key(e) === k)), one = of.at(-1);
       const label = of.length === 1 ? line(one) : `${of.length} changes of ${subject(one)} until ${moment(one.at)}: zoom in`;
-      const text = of.length > 1 ? String(of.length) : '';
-      place(h('button', { class: m.hurt ? 'mark hurt' : 'mark', 'aria-label': label, title: label, 'aria-pressed': m.chosen, click: () => this.picked(of) }, text), m.x);
+      const count = of.length > maxCount ? `×${maxCount}+` : `×${of.length}`;
+      const counter = of.length > 1 ? h('span', { class: 'count' }, count) : '';
+      place(h('button', { class: m.hurt ? 'mark hurt' : 'mark', 'aria-label': label, title: label, 'aria-pressed': m.chosen, click: () => this.picked(of) }, counter), m.x);
     }
     for (const t of ticks) place(h('span', { class: 'tick' }, t.text), t.x);
     return h('div', { class: lane.axis ? 'lane axis' : 'lane' }, h('span', { class: 'name' }, lane.name.trim()), track);

@@ -1,0 +1,111 @@
+package browser
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+	"time"
+
+	"github.com/quorate/quorate/internal/api"
+	"github.com/quorate/quorate/internal/api/webui"
+	"github.com/quorate/quorate/internal/util/syncx"
+	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/tier"
+)
+
+type object = map[string]any
+
+// openStream opens the page with a live stream that repeats fixed messages, so that the test does
+// not depend on the diagnosis.
+func openStream(t *testing.T, live object, events []api.Event) *Browser {
+	t.Helper()
+	messages := fmt.Sprintf("event: events\ndata: %s\n\nevent: status\ndata: %s\n\n",
+		must.Get(json.Marshal(object{"events": events}))(t), must.Get(json.Marshal(live))(t))
+	mux := http.NewServeMux()
+	for path, serve := range webui.Files() {
+		mux.HandleFunc(path, serve)
+	}
+	mux.HandleFunc("/v1/live", func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Type", "text/event-stream")
+		for range syncx.Ticks(r.Context(), 500*time.Millisecond) {
+			fmt.Fprint(w, messages)
+			w.(http.Flusher).Flush()
+		}
+	})
+	server := httptest.NewServer(mux)
+	t.Cleanup(server.Close)
+	return openURL(t, server.URL)
+}
+
+// incident returns a status message in which the owner of database fails its health check, and the
+// state of web is unknown.
+func incident(now time.Time) object {
+	members := healthyNode(now).status.Members
+	return object{
+		"at":      now,
+		"verdict": "warning",
+		"what":    "the check `postgres` fails on n2",
+		"do":      "run `quorate explain database`",
+		"basis":   "",
+		"outside": []object{},
+		"findings": []object{
+			{"id": "cause", "grade": "warning", "what": "the headline"},
+			{"id": "effect", "grade": "warning", "what": "a consequence", "caused_by": []string{"cause"}},
+			{"id": "other", "grade": "warning", "what": "n3 is drained", "do": "run `quorate undrain n3`"},
+		},
+		"status": object{"node": "n1", "leader": "n2", "lease_ms": 250, "members": members, "vips": []object{
+			{
+				"name": "database", "addresses": []string{"10.0.0.201/24"}, "owner": "n2", "lease_remaining_ms": 200,
+				"open": true, "owner_failing": true, "problem": "see `" + hostileName + "`",
+			},
+			{
+				"name": "web", "addresses": []string{"10.0.0.200/24"}, "owner": "n1", "lease_remaining_ms": 0,
+				"presumed_open": true,
+			},
+		}},
+	}
+}
+
+// TestIncident checks how the page shows an incident after many changes of owner, on a phone.
+func TestIncident(t *testing.T) {
+	tier.Long(t)
+	now := time.Now()
+	events := healthyNode(now).events
+	for i := range 60 {
+		at := now.Add(time.Duration(i-60) * 10 * time.Second)
+		events = append(events, api.Event{Index: uint64(30 + i), At: at, Kind: "reopened", Group: "web", To: "n1"})
+	}
+	b := openStream(t, incident(now), events)
+	until(t, b, `document.querySelector('#lanes .count')`)
+	must.Do(t, b.SetViewport(Viewport{Name: "small phone", Width: 360, Height: 740, Phone: true}))
+
+	texts := func(selector string) string {
+		return fmt.Sprintf(`[...document.querySelectorAll(%q)].map((e) => e.textContent).join('|')`, selector)
+	}
+	const overlaps = `[...document.querySelectorAll('.count')].some((count) =>
+		[...document.querySelectorAll('.count, .held')].some((other) => {
+			const a = count.getBoundingClientRect(), b = other.getBoundingClientRect();
+			return other != count && a.left < b.right && b.left < a.right && a.top < b.bottom && b.top < a.bottom;
+		}))`
+	for _, tc := range []struct{ name, expression, want string }{
+		{"title", "document.title", "WARNING: the check postgres fails on n2"},
+		{"commands", texts("code"), "postgres|quorate explain database|quorate undrain n3|" + hostileName},
+		{"page has backticks", "document.body.innerText.includes('`')", "false"},
+		{"number of other findings", "document.querySelector('#finding-list').children.length", "1"},
+		{"owners", texts("#groups span:has(.chip)"), "n2 unhealthy|n1 state unknown"},
+		{"first problem", texts("#groups p:first-of-type"), "On n2: a health check is failing"},
+		{"leases", texts("#groups .lease"), "200 ms left|unknown"},
+		{"page shows a VIP as down", "document.body.innerText.includes('VIP down')", "false"},
+		{"page mentions VRRP", "document.body.innerText.includes('VRRP')", "false"},
+		{"counters of the cluster's lane", texts(`.lane[data-key=" cluster"] .count`), "×2"},
+		{"a counter overlaps another or a node name", overlaps, "false"},
+	} {
+		if got := must.Get(b.Eval(tc.expression))(t); got != tc.want {
+			t.Errorf("%s = %q, want %q", tc.name, got, tc.want)
+		}
+	}
+	checkConsoleEmpty(t, b)
+	saveScreenshots(t, b, "incident")
+}
