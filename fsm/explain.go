@@ -38,6 +38,9 @@ type Candidate struct {
 	// Whether the node is eligible for the group and those that move with it.
 	Fit bool     `json:"fit"`
 	Why []string `json:"why"` // arguments for and against this node
+	// Reasons that the node reports for being ineligible for the group or those that move with it,
+	// such as check-failed. The daemon fills them in from lease renewals.
+	Unfit []string `json:"unfit,omitempty"`
 }
 
 // Explain describes why the group is on its current node, given the view v, and which events would

@@ -69,9 +69,11 @@ func (a *Agent) Commit(ctx context.Context, cmd fsm.Command) error {
 	return a.cfg.Raft.Propose(ctx, cmd)
 }
 
-// Explain reports why a group is placed on its current owner.
-func (a *Agent) Explain(ctx context.Context, group string) (fsm.Explanation, error) {
-	return queryCluster(ctx, a, func() (fsm.Explanation, error) { return a.cluster.Controller.Explain(group) })
+// Explain reports why a group is placed on its current owner. See Controller.Explain for detailed.
+func (a *Agent) Explain(ctx context.Context, group string, detailed ...string) (fsm.Explanation, error) {
+	return queryCluster(ctx, a, func() (fsm.Explanation, error) {
+		return a.cluster.Controller.Explain(group, detailed...)
+	})
 }
 
 // runCommand runs validate in the event loop and commits the resulting command.
