@@ -33,10 +33,19 @@ const (
 // Check validates the configuration and returns the first problem, wrapped in ErrBadDocument.
 func (d Document) Check() error {
 	for p := range d.AllProblems() {
-		return fmt.Errorf("%w: %s", ErrBadDocument, p.Problem)
+		return problemError{p.Problem}
 	}
 	return nil
 }
+
+// A problemError is an ErrBadDocument that concerns one key.
+type problemError struct{ problem Problem }
+
+func (e problemError) Error() string { return fmt.Sprintf("%s: %s", ErrBadDocument, e.problem) }
+func (e problemError) Unwrap() error { return ErrBadDocument }
+
+// ConfigKey returns the path of the offending key, which the API passes on to its clients.
+func (e problemError) ConfigKey() string { return e.problem.Path }
 
 // Problems returns every validation error in the configuration, each with the offending key. All
 // nodes must reach the same verdict on a log entry, so the rules depend on the configuration alone.

@@ -52,11 +52,13 @@ func (d Document) WithPart(next Document) (Document, error) {
 		switch part, exists := taken[key]; {
 		case !exists:
 		case part == "":
-			return d, fmt.Errorf("%w: %s: this name is already defined outside any part: choose another name, or first "+
-				"remove it with an apply without --part", ErrBadDocument, key)
+			text := "this name is already defined outside any part: choose another name, or first remove it with " +
+				"an apply without --part"
+			return d, problemError{Problem{Path: key, Text: text}}
 		default:
-			return d, fmt.Errorf("%w: %s: this name is already defined in part %s: choose another name, or change it "+
-				"with --part %[3]s", ErrBadDocument, key, part)
+			text := fmt.Sprintf("this name is already defined in part %s: choose another name, or change it with "+
+				"--part %[1]s", part)
+			return d, problemError{Problem{Path: key, Text: text}}
 		}
 	}
 	if next.Part != "" {

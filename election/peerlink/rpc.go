@@ -81,6 +81,9 @@ type Validation struct {
 	Errors []string `json:"errors,omitempty"`
 	// Settings that are allowed but probably not intended.
 	Warnings []string `json:"warnings,omitempty"`
+	// The path of the key that each of Errors concerns, or "" if it concerns none. Nodes that do
+	// not support format version 8 omit the list.
+	ErrorKeys []string `json:"error_keys,omitempty"`
 }
 
 // A RekeyStep is one step of a key rotation. The zero value changes nothing and only requests the

@@ -34,8 +34,9 @@ var (
 
 // An Error is an error response from the daemon: a rejected or failed request.
 type Error struct {
-	Code int    // the HTTP status; 409 means that the request was rejected
-	Text string // the daemon's error message
+	Code int        // the HTTP status; 409 means that the request was rejected
+	Text string     // the daemon's error message
+	Keys []KeyError // the offending keys of a rejected configuration
 }
 
 // Error returns the daemon's error message.
@@ -234,7 +235,7 @@ func doRequest[T any](ctx context.Context, c *Client, rt route, in any) (out T, 
 // decodeResponse decodes a response body into out, or returns the error that it contains. Unknown
 // fields are ignored, because a newer daemon may send them.
 func (c *Client) decodeResponse(resp *http.Response, body []byte, out any) (err error) {
-	var p errorResponse
+	var p rejection
 	detail := ""
 	switch {
 	case resp.StatusCode/100 == 2:
@@ -249,7 +250,7 @@ func (c *Client) decodeResponse(resp *http.Response, body []byte, out any) (err 
 		err = fmt.Errorf("unexpected response on %s (%s without an error message): is it a quorate socket?",
 			c.path, resp.Status)
 	default:
-		err = &Error{Code: resp.StatusCode, Text: p.Error}
+		err = &Error{Code: resp.StatusCode, Text: p.Error, Keys: p.Keys}
 	}
 	mismatch := ""
 	v := resp.Header.Get(VersionHeader)

@@ -95,7 +95,7 @@ func (h *handler) authorize(rt route, serve http.HandlerFunc) http.HandlerFunc {
 func (h *handler) writeResponse(w http.ResponseWriter, code int, body any, err error) {
 	if err != nil {
 		code = statusCodeFor(err)
-		body = errorResponse{err.Error()}
+		body = rejection{errorResponse{err.Error()}, keyErrors(err)}
 	}
 	b, err := json.Marshal(body)
 	if err != nil {
