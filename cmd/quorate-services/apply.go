@@ -1,11 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -45,7 +45,7 @@ func (c *controller) applyConfig(
 		if !errors.As(err, &refused) {
 			break
 		}
-		if recorded := c.recordRefusals(pl, groups, refused.Text); !recorded {
+		if recorded := c.recordRefusals(pl, groups, rejectedKeys(refused)); !recorded {
 			break
 		}
 	}
@@ -59,16 +59,12 @@ func logApplied(a api.Applied, vips int) {
 	slog.Info(message, "revision", a.Revision, "vips", vips, "addresses", vips, "effects", len(a.Effects))
 }
 
-// groupErrorPattern extracts the group name and the message from one line of an apply error.
-var groupErrorPattern = regexp.MustCompile(`vips\.([a-z0-9-]+)\S* (.*)`)
-
-// recordRefusals parses text, the daemon's error for a rejected configuration, and records which
-// nodes refused which VIPs. It reports whether any refusal is new, in which case the next plan will
-// differ.
+// recordRefusals records which nodes refused which VIPs, given the offending keys of a rejected
+// configuration. It reports whether any refusal is new, in which case the next plan will differ.
 //
 // A node that cannot hold a VIP is excluded for that VIP. If no node can hold the VIP, or the VIP
 // itself is invalid, the Service is left out of the configuration.
-func (c *controller) recordRefusals(pl *plan, all []group, text string) (learned bool) {
+func (c *controller) recordRefusals(pl *plan, all []group, keys []api.KeyError) (learned bool) {
 	exclude := func(target any, reason string) bool {
 		_, known := c.refusals[target]
 		if !known {
@@ -77,16 +73,15 @@ func (c *controller) recordRefusals(pl *plan, all []group, text string) (learned
 		}
 		return !known
 	}
-	for line := range strings.Lines(text) {
-		match := groupErrorPattern.FindStringSubmatch(line)
-		g, found := slicesx.Find(all, func(g group) bool { return match != nil && g.name == match[1] })
+	for _, e := range keys {
+		g, found := slicesx.Find(all, func(g group) bool { return strings.HasPrefix(e.Key+".", "vips."+g.name+".") })
 		if !found {
 			continue
 		}
-		reason := match[2]
-		node, _, _ := strings.Cut(line, ":")
-		rejection := "was rejected by " + node + ": " + reason
-		if !exclude(placementKey{g.addr, g.Interface, node}, reason) && !exclude(g.addr, rejection) {
+		reason := e.Text
+		rejection := "was rejected by " + cmp.Or(e.Node, "the cluster") + ": " + reason
+		excludedNode := e.Node != "" && exclude(placementKey{g.addr, g.Interface, e.Node}, reason)
+		if !excludedNode && !exclude(g.addr, rejection) {
 			// The address is already barred from new allocations, but a Service that has it as its
 			// VIP keeps it. Exclude the VIP on all nodes as well.
 			exclude(placementKey{addr: g.addr}, rejection)

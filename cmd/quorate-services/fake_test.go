@@ -76,7 +76,7 @@ func (d *fakeDaemon) Apply(ctx context.Context, req api.ApplyRequest) (api.Appli
 		return api.Applied{}, err
 	}
 	owners := map[string]string{}
-	refused := ""
+	var refused []api.KeyError
 	for _, g := range doc.Groups {
 		allowed := filter(nodes, func(n string) bool { _, excluded := g.Priority[n]; return !excluded })
 		owners[g.Name] = d.owners[g.Name]
@@ -84,16 +84,18 @@ func (d *fakeDaemon) Apply(ctx context.Context, req api.ApplyRequest) (api.Appli
 			owners[g.Name] = allowed[0]
 		}
 		if addr := g.Addresses[0].Addr().String(); addr == d.onHost {
-			refused += fmt.Sprintf("n1: services:2:3: vips.%s.addresses[%s]: is in use on this host\n", g.Name, addr)
+			key := fmt.Sprintf("vips.%s.addresses[%s]", g.Name, addr)
+			refused = append(refused, api.KeyError{Node: "n1", Key: key, Text: "is in use on this host"})
 		}
 		for _, n := range allowed {
 			if g.Interface != "" && g.Interface != "eth0" {
-				refused += fmt.Sprintf("%s: services:2:3: vips.%s.interface: does not exist\n", n, g.Name)
+				key := "vips." + g.Name + ".interface"
+				refused = append(refused, api.KeyError{Node: n, Key: key, Text: "does not exist"})
 			}
 		}
 	}
-	if refused != "" {
-		return api.Applied{}, &api.Error{Code: http.StatusConflict, Text: refused}
+	if refused != nil {
+		return api.Applied{}, &api.Error{Code: http.StatusConflict, Text: "validation failed", Keys: refused}
 	}
 	d.doc = doc
 	d.owners = owners

@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"sigs.k8s.io/yaml"
 
+	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -194,7 +195,8 @@ func TestRecordRefusals(t *testing.T) {
 		if refused == "" {
 			break
 		}
-		if !c.recordRefusals(pl, groups, "nothing was changed, because not every node can do its part:\n"+refused) {
+		released := &api.Error{Text: "nothing was changed, because not every node can do its part:\n" + refused}
+		if !c.recordRefusals(pl, groups, rejectedKeys(released)) {
 			t.Fatalf("recordRefusals() = false, want it to recognize these refusals:\n%s", refused)
 		}
 	}

@@ -15,9 +15,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
 )
@@ -210,10 +208,7 @@ func (p *statusPass) explainDown(ctx context.Context, v nodestatus.VIPStatus) (r
 	for _, n := range e.Candidates {
 		reason += humanize.Prefixed("; "+n.Name+" ", humanize.Join(n.Why))
 	}
-	for _, u := range []election.Unfit{election.UnfitConflict, election.UnfitKernelRefused} {
-		refused = refused || strings.Contains(reason, core.DescribeIneligible(u, fsm.Group{}))
-	}
-	return "is down" + reason, refused
+	return "is down" + reason, slices.ContainsFunc(e.Candidates, wasRefused)
 }
 
 // reportOutage sets the condition to False for each managed Service that has no VIP, or whose VIPs

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"errors"
 	"net/netip"
 	"os/user"
 	"reflect"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/quorate/quorate/election/peerlink"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/config"
@@ -280,5 +282,22 @@ func TestCheckSize(t *testing.T) {
 	}
 	if err := checkSize(&doc, 1); err != nil {
 		t.Errorf("checkSize(1 MiB configuration, 1 node) = %v, want no error", err)
+	}
+}
+
+// TestValidationErrors checks that a peer's error gets its key and position in either format.
+func TestValidationErrors(t *testing.T) {
+	_, locate, err := config.ParsePart(t.Context(), "", "f.yaml", []byte(before))
+	must.Do(t, err)
+	const key = "vips.web.interface"
+	for name, reply := range map[string]peerlink.Validation{
+		"current":  {Errors: []string{"any wording"}, ErrorKeys: []string{key}},
+		"released": {Errors: []string{key + ": no such interface on this host"}},
+	} {
+		err := errors.Join(validationErrors("n2", reply, locate)...)
+		want := api.KeyError{Node: "n2", Key: key, Text: reply.Errors[0]}
+		if got, _ := errors.AsType[api.KeyError](err); got != want || !strings.HasPrefix(err.Error(), "n2: f.yaml:3:") {
+			t.Errorf("validationErrors(%s reply) = %q with %#v, want n2: f.yaml:3 with %#v", name, err, got, want)
+		}
 	}
 }

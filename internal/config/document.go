@@ -8,7 +8,6 @@ import (
 	"net/netip"
 	"net/url"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/quorate/quorate/fsm"
@@ -127,7 +126,7 @@ func ParseDocument(name string, b []byte) (fsm.Document, error) {
 // fsm.Document.WithPart). A named part must not have top-level hooks.
 func ParsePart(
 	ctx context.Context, part, name string, b []byte,
-) (doc fsm.Document, locate func(problem string) string, err error) {
+) (doc fsm.Document, locate Locator, err error) {
 	if text, hint := values.CheckName(part); part != "" && text != "" {
 		return doc, nil, fmt.Errorf("part %q: the name %s: %s", part, text, hint)
 	}
@@ -148,12 +147,14 @@ func ParsePart(
 	return doc, locate, nil
 }
 
-// ParseDocumentWithPositions is like ParseDocument, and also returns a function that prefixes a
-// problem reported by a node with the file name, line and column of the key concerned. It stops
-// early, and returns the context's error, if ctx is done.
+// A Locator returns the position of a key in a file as FILE:LINE:COLUMN, or "" if it is unknown.
+type Locator func(path string) string
+
+// ParseDocumentWithPositions is like ParseDocument, and also returns a Locator for the file. It
+// stops early, and returns the context's error, if ctx is done.
 func ParseDocumentWithPositions(
 	ctx context.Context, name string, b []byte,
-) (doc fsm.Document, locate func(problem string) string, err error) {
+) (doc fsm.Document, locate Locator, err error) {
 	r := &yamlfile.Report{
 		File:          yamlfile.File{Name: name},
 		EmptyFileHint: "add vips with at least one group",
@@ -163,12 +164,11 @@ func ParseDocumentWithPositions(
 	if err != nil {
 		return doc, nil, err
 	}
-	return cfg.Document, func(problem string) string {
-		path, _, _ := strings.Cut(problem, ": ")
+	return cfg.Document, func(path string) string {
 		if pos := cfg.byPath.pos(path); pos.Line > 0 {
-			return fmt.Sprintf("%s:%d:%d: %s", name, pos.Line, pos.Column, problem)
+			return fmt.Sprintf("%s:%d:%d", name, pos.Line, pos.Column)
 		}
-		return problem
+		return ""
 	}, nil
 }
 

@@ -366,7 +366,7 @@ func TestRouteConflictsWithHost(t *testing.T) {
 		must.Do(t, err)
 		got := ""
 		for _, p := range CheckDocument(&Config{}, doc, []Link{lo, eth0}, 0) {
-			got += locate(p.String())
+			got += locate(p.Path) + ": " + p.String()
 		}
 		if (got == "") != (tt.want == "") || !strings.Contains(got, tt.want) ||
 			got != "" && !strings.HasPrefix(got, "d.yaml:5:") {
