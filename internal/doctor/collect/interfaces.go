@@ -23,7 +23,8 @@ import (
 type InterfaceUse struct {
 	Interface string
 	VIPs      []netip.Addr
-	Slash32   []netip.Addr // the IPv4 VIPs with a prefix length of 32
+	Prefixes  []netip.Prefix // the VIPs with their prefix lengths
+	Slash32   []netip.Addr   // the IPv4 VIPs with a prefix length of 32
 	// The VIPs whose group installs routes or rules, which then decide the return path.
 	WithRoutes         []netip.Addr
 	Keeping            []netip.Addr // the VIPs whose group has keep_connections
@@ -65,6 +66,7 @@ func addCoalescingNICs(f *doctor.Facts, k *kernel.Kernel, find func(*kernel.Kern
 // maximum queueing delay by interface name and need not cover all of them.
 func DescribeInterfaces(uses []InterfaceUse, delays map[string]vipctl.EgressQueueDelay) []doctor.Interface {
 	var out []doctor.Interface
+	subnets := readSubnetMap(uses)
 	for _, u := range uses {
 		d := doctor.Interface{
 			Name:     u.Interface,
@@ -84,6 +86,7 @@ func DescribeInterfaces(uses []InterfaceUse, delays map[string]vipctl.EgressQueu
 			d.Sysctls = effectiveSysctls(u.Interface)
 			d.OffSubnet = offSubnetVIPs(u, l)
 			d.Misrouted, d.ReturnPath = misroutedVIPs(u, l)
+			d.Misplaced = subnets.misplacedVIPs(u.Prefixes, l)
 			d.KeepsConnections = len(u.Keeping) > 0
 			d.DefaultRouteVia = otherDefaultRoute(u.Keeping, l)
 			// Check only strict rp_filter. Skip virtual MAC interfaces, which have their own

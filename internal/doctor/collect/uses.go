@@ -47,6 +47,7 @@ func InterfaceUses(doc fsm.Document, resolve InterfaceResolver) []InterfaceUse {
 			}
 			u := &out[i]
 			u.VIPs = append(u.VIPs, addr)
+			u.Prefixes = append(u.Prefixes, p)
 			if addr.Is4() && p.IsSingleIP() {
 				u.Slash32 = append(u.Slash32, addr)
 			}

@@ -265,6 +265,7 @@ func (e hostEvaluator) checkInterface(d doctor.Interface) {
 			"%s is not an Ethernet interface, so takeovers of %s are not announced on it",
 			d.Name, humanize.JoinTruncated(d.VIPs))
 	}
+	e.checkMisplacedVIPs(d)
 	var v4, v6 []string
 	for _, a := range d.VIPs {
 		if strings.Contains(a, ":") {
@@ -290,6 +291,15 @@ func (e hostEvaluator) checkInterface(d doctor.Interface) {
 	}
 	if v6 != nil && d.Sysctls["disable_ipv6"] != 0 {
 		e.addBlockingSetting("ipv6-disabled", v6, "IPv6 is disabled on %s, which needs it for IPv6 VIPs", d.Name)
+	}
+}
+
+// checkMisplacedVIPs reports VIPs that are in the subnet of another interface than their own.
+func (e hostEvaluator) checkMisplacedVIPs(d doctor.Interface) {
+	if m := d.Misplaced; m != nil {
+		e.addBlockingSetting("wrong-interface", []string{},
+			"takeovers of %s are announced on %s, but the subnet %s is on %s",
+			humanize.JoinTruncated(m.VIPs), d.Name, m.Subnet, m.Interface)
 	}
 }
 
