@@ -94,7 +94,7 @@ func TestDocumentedDefaults(t *testing.T) {
 	must.Do(t, err)
 	opts := append([]cmp.Option{cmp.FilterPath(func(p cmp.Path) bool {
 		n := p.Last().String()
-		return n == ".src" || n == ".byPath" || n == ".file"
+		return n == ".src" || n == ".byPath" || n == ".file" || n == ".warnings"
 	}, cmp.Ignore())}, documentCmpOpts[1:]...)
 	// These keys are required, or their example differs from the default.
 	skipped := []string{"cluster", "peers", "key_file", "addresses", "interface", "id", "http", "checks"}
