@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/quorate/quorate/internal/admin"
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/cli/render"
+	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/doctor"
 )
 
@@ -34,6 +36,8 @@ MTU, clocks and disks. Each finding describes the problem, its impact and the fi
 changed, and test packets use addresses that belong to no host. If the daemon is not running,
 only this host is inspected.
 
+Each node also runs the tests of "quorate check" on its file and on the cluster configuration.
+
 The exit code is 1 if a finding would break a failover. Notes and warnings do not affect it.`,
 		Example: "  quorate doctor\n  quorate doctor --node n2\n" +
 			"  quorate doctor --json | jq '.findings[] | select(.severity == \"broken\")'",
@@ -48,8 +52,11 @@ The exit code is 1 if a finding would break a failover. Notes and warnings do no
 		},
 		offline: func(ctx context.Context, t *daemonTarget, cause error) (doctor.Report, error) {
 			cfg, err := t.loadConfig()
+			if errs, invalid := errors.AsType[config.Errors](err); invalid {
+				return admin.DiagnoseInvalidFile(errs), nil
+			}
 			if err != nil && t.configFile == "" {
-				err = fmt.Errorf("%w; use --config to inspect this host without the daemon", cause)
+				err = fmt.Errorf("%w; %v; use --config to inspect this host without the daemon", cause, err)
 			}
 			if err != nil {
 				return doctor.Report{}, err

@@ -2,15 +2,18 @@ package admin
 
 import (
 	"context"
+	"os"
 	"slices"
 	"time"
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/cli/preflight"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/doctor"
 	"github.com/quorate/quorate/internal/doctor/collect"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/host/stale"
 	"github.com/quorate/quorate/internal/keepalived/running"
 	"github.com/quorate/quorate/vipctl/kernel"
 )
@@ -26,6 +29,7 @@ func DiagnoseHost(ctx context.Context, cfg *config.Config, version string, reaso
 	start := time.Now()
 	f, opts := hostFacts(cfg, cfg.Document, version, k)
 	f.Host = collect.Gather(ctx, opts)
+	f.Preflight = new(preflight.ExamineStopped(ctx, cfg))
 	var keepalivedVIPs []string
 	for _, a := range running.Addresses() {
 		if slices.Contains(cfg.Document.Addrs(), a) {
@@ -37,9 +41,19 @@ func DiagnoseHost(ctx context.Context, cfg *config.Config, version string, reaso
 		Node:       cfg.Node,
 		TookMS:     election.Millis(time.Since(start)),
 		NoDaemon:   reason.Error(),
+		ExitError:  stale.Inspect(cfg.Path(), "").ExitError,
 		Keepalived: keepalivedVIPs,
 		Answers:    []doctor.Reply{{Name: cfg.Node, Facts: f}},
 	}), nil
+}
+
+// DiagnoseInvalidFile returns the doctor's report for a host whose daemon does not respond, and whose
+// configuration file has the given errors.
+func DiagnoseInvalidFile(errs config.Errors) doctor.Report {
+	name, _ := os.Hostname() // the node name is unknown, and this is its default
+	report := diagnose.Examine(doctor.ProbeResult{Node: name, InvalidFile: preflight.DescribeInvalid(errs)})
+	report.Nodes = []doctor.NodeResult{{Name: name, Problem: "the configuration file is invalid"}}
+	return report
 }
 
 // hostFacts returns the doctor's information about this host that is available without a cluster,

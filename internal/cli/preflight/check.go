@@ -1,13 +1,13 @@
 // Package preflight validates a configuration file against the host that will run it: its
 // interfaces, routes, keys and kernel support for the fence. It reports errors and warnings, and
-// describes what the daemon will do with the file. It implements `quorate check` and the checks at
-// daemon startup.
+// describes what the daemon will do with the file. It implements `quorate check`, the same tests for
+// `quorate doctor`, and the checks at daemon startup.
 package preflight
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"net/netip"
@@ -40,6 +40,8 @@ type Report struct {
 	// Human-readable warnings about settings that work but may be unintended.
 	Warnings []string      `json:"warnings"`
 	Errors   config.Errors `json:"errors"` // all errors that were found
+	// The errors and warnings with their ids; absent if there are none.
+	Findings []Finding `json:"findings,omitempty"`
 	// What the daemon will do; absent if there are errors.
 	Plan *Plan `json:"plan,omitempty"`
 
@@ -68,44 +70,74 @@ func Check(ctx context.Context, in io.Reader, file string) (Report, error) {
 		IsNonMember: func(cfg *config.Config) bool { return notANodeReason(cfg, links) != "" },
 	}.Parse(r.File, text)
 	if err != nil {
-		return r, r.addConfigErrors(err)
-	}
-	r.Notes = cfg.Taken
-	r.Warnings = append(r.Warnings, cfg.Warnings...)
-	r.warnProblems(cfg, config.IneffectiveWeights(cfg.Document, cfg.Election, len(cfg.Peers)))
-	if reason := notANodeReason(cfg, links); reason != "" {
-		r.Notes = append([]string{reason}, cfg.Taken...)
-		if err := config.CheckLimits(cfg); err != nil {
-			return r, r.addConfigErrors(err)
-		}
-		r.Valid = true
-		r.Plan = newPlan(cfg, nil)
+		r.addErrors(kindConfig, splitErrors(err)...)
 		return r, nil
 	}
-	if links, err = Links(cfg.Document); err != nil {
-		return r, err
+	r.checkSettings(cfg)
+	if reason := notANodeReason(cfg, links); reason != "" {
+		r.Notes = append([]string{reason}, cfg.Taken...)
+		r.addErrors(kindConfig, splitErrors(config.CheckLimits(cfg))...)
+		r.Valid = len(r.Errors) == 0
+		if r.Valid {
+			r.Plan = newPlan(cfg, nil)
+		}
+		return r, nil
 	}
-	present := links
-	links = r.excludeKeepalivedVIPs(cfg, links)
-	if err := r.addConfigErrors(config.CheckHost(cfg, links)); err != nil {
-		return r, err
-	}
-	n := len(r.Errors)
-	r.checkPrograms(cfg)
-	if cfg.Election == config.ElectRaft {
-		r.checkKeys(cfg)
-		r.checkContainer(cfg)
-	}
-	r.Starts = len(r.Errors) == n && selectStartupCheck(file, cfg)(cfg, present) == nil
-	r.OK = len(r.Errors) == 0
+	links, err = r.checkNode(cfg)
 	if r.OK {
-		r.Plan = newPlan(cfg, config.WithoutVIPs(cfg.Document, links))
-		r.config = cfg
+		// The doctor's probes cover these three, under the same ids. Other tests belong in checkNode.
 		r.checkFence(cfg)
 		r.checkHostSettings(cfg, links)
 		r.checkWitness(ctx, cfg)
 	}
-	return r, nil
+	return r, err
+}
+
+// checkSettings adds the notes and warnings that do not depend on the host.
+func (r *Report) checkSettings(cfg *config.Config) {
+	r.Notes = cfg.Taken
+	r.addWarnings(kindConfigWarning, cfg.WarningDetails()...)
+	r.warnProblems(kindConfigWarning, cfg, config.IneffectiveWeights(cfg.Document, cfg.Election, len(cfg.Peers))...)
+}
+
+// checkNode validates cfg against this host, for both `quorate check` and `quorate doctor`. It returns
+// the host's interfaces without keepalived's VIPs.
+func (r *Report) checkNode(cfg *config.Config) ([]config.Link, error) {
+	present, err := Links(cfg.Document)
+	if err != nil {
+		return nil, err
+	}
+	links := r.excludeKeepalivedVIPs(cfg, present)
+	r.checkGroups(cfg, links)
+	n := len(r.Errors)
+	if cfg.Election == config.ElectRaft {
+		r.checkKeys(cfg)
+		r.checkContainer(cfg)
+	}
+	r.Starts = len(r.Errors) == n && selectStartupCheck(r.File, cfg)(cfg, present) == nil
+	r.OK = len(r.Errors) == 0
+	if r.OK {
+		r.Plan = newPlan(cfg, config.WithoutVIPs(cfg.Document, links))
+		r.config = cfg
+	}
+	return links, nil
+}
+
+// checkGroups validates the addresses, groups, health checks and hooks of cfg against this host.
+func (r *Report) checkGroups(cfg *config.Config, links []config.Link) {
+	kindByKey := map[string]kind{"http": kindConfig}
+	for _, e := range splitErrors(config.CheckLimits(cfg)) {
+		kindByKey[e.Path] = kindConfig
+	}
+	for _, e := range splitErrors(config.CheckNode(cfg, links)) {
+		kindByKey[e.Path] = kindByHand
+	}
+	kindByKey["address"] = kindAddressGone
+	for _, e := range splitErrors(config.CheckHost(cfg, links)) {
+		r.addErrors(cmp.Or(kindByKey[e.Path], kindHostMismatch), e)
+	}
+	r.checkPrograms(cfg)
+	r.checkOtherFences(cfg)
 }
 
 // excludeKeepalivedVIPs returns links without the VIPs that a running keepalived holds and that
@@ -127,8 +159,9 @@ func (r *Report) excludeKeepalivedVIPs(cfg *config.Config, links []config.Link) 
 			}
 			if addr := a.Prefix.Addr(); slices.Contains(keepalivedAddrs, addr) && serves(l, addr) {
 				held = append(held, addr)
-				r.warnf("keepalived holds %s on %s, so quorate cannot start on this host yet. To switch it over "+
-					"(docs/migrate.md), run: systemctl disable --now keepalived && systemctl enable --now quorate",
+				r.warnf(kindKeepalived, "keepalived holds %s on %s, so quorate cannot start on this host yet. "+
+					"To switch it over (docs/migrate.md), run: "+
+					"systemctl disable --now keepalived && systemctl enable --now quorate",
 					a.Prefix, l.Name)
 			}
 		}
@@ -139,8 +172,7 @@ func (r *Report) excludeKeepalivedVIPs(cfg *config.Config, links []config.Link) 
 }
 
 // checkFence records in the plan how the fence would be attached on this host. It warns if
-// attaching would fail, or if another cluster's fence on this host blocks one of this cluster's
-// VIPs. It does nothing if the current user lacks the privileges to find out.
+// attaching would fail. It does nothing if the current user lacks the privileges to find out.
 func (r *Report) checkFence(cfg *config.Config) {
 	if cfg.Election != config.ElectRaft || cfg.Fence != config.BPF {
 		return
@@ -150,17 +182,21 @@ func (r *Report) checkFence(cfg *config.Config) {
 		return
 	}
 	r.Plan.FenceAttached = kind.String()
-	if cfg.Role != fsm.Member {
-		return
+	if err != nil && cfg.Role == fsm.Member {
+		r.warnf(kindFence, "fence: this node could not hold any VIP: %v", err)
 	}
-	if err != nil {
-		r.warnf("fence: this node could not hold any VIP: %v", err)
+}
+
+// checkOtherFences warns if another cluster's fence on this host blocks one of this cluster's VIPs.
+func (r *Report) checkOtherFences(cfg *config.Config) {
+	if cfg.Election != config.ElectRaft || cfg.Fence != config.BPF || cfg.Role != fsm.Member {
+		return
 	}
 	// If other clusters' fences cannot be read, skip the duplicate VIP warning below.
 	others, _ := fence.OtherFences(host.FenceTag(cfg.Cluster))
 	for _, a := range cfg.Document.Addrs() {
 		if slices.ContainsFunc(others, func(o fence.OtherFence) bool { return slices.Contains(o.Guarded, a) }) {
-			r.warnf("%s", host.DuplicateVIPMessage(a))
+			r.warnf(kindOtherFence, "%s", host.DuplicateVIPMessage(a))
 			// One warning is enough; after a cluster rename, every VIP would be reported as a
 			// duplicate.
 			return
@@ -177,24 +213,8 @@ func (r *Report) checkHostSettings(cfg *config.Config, links []config.Link) {
 		return config.VIPInterface(g, a, links)
 	})
 	for _, s := range diagnose.BlockingSettings(&doctor.Facts{Interfaces: collect.DescribeInterfaces(uses, nil)}) {
-		r.warnf("%s; %s", s.Description, s.Hint)
+		r.warnf(kind{id: s.ID}, "%s; %s", s.Description, s.Hint)
 	}
-}
-
-// warnf adds a warning that applies to the file as a whole.
-func (r *Report) warnf(format string, args ...any) {
-	r.Warnings = append(r.Warnings, r.File+": "+fmt.Sprintf(format, args...))
-}
-
-// addConfigErrors adds err to the report and returns nil if err is a config.Errors. It returns any
-// other error unchanged.
-func (r *Report) addConfigErrors(err error) error {
-	all, ok := errors.AsType[config.Errors](err)
-	if !ok {
-		return err
-	}
-	r.Errors = append(r.Errors, all...)
-	return nil
 }
 
 // checkKeys validates the TLS files and the cluster key, which protect the traffic between nodes. A
@@ -212,8 +232,8 @@ func (r *Report) checkKeys(cfg *config.Config) {
 
 func (r *Report) addKeyError(path string, err error) {
 	if errors.Is(err, fs.ErrPermission) {
-		r.warnf("%s: not checked: %v; run quorate check as the daemon's user", path, err)
+		r.warnf(kindUnknown, "%s: not checked: %v; run quorate check as the daemon's user", path, err)
 		return
 	}
-	r.Errors = append(r.Errors, &config.Error{File: r.File, Path: path, Text: err.Error()})
+	r.addErrors(kindKeyFile, &config.Error{File: r.File, Path: path, Text: err.Error()})
 }

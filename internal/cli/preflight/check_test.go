@@ -29,8 +29,8 @@ func TestAddressOfAnotherCluster(t *testing.T) {
 			return err
 		}
 		for cluster, warnings := range map[string]int{"first": 0, "second": 1} {
-			r := Report{Plan: &Plan{clusterPlan: &clusterPlan{}}}
-			r.checkFence(&config.Config{
+			var r Report
+			r.checkOtherFences(&config.Config{
 				Cluster:  cluster,
 				Role:     fsm.Member,
 				Election: config.ElectRaft,
@@ -39,7 +39,7 @@ func TestAddressOfAnotherCluster(t *testing.T) {
 			})
 			if len(r.Warnings) != warnings ||
 				warnings > 0 && !strings.Contains(r.Warnings[0], "a single cluster can use it on several") {
-				t.Errorf("checkFence() for cluster %s warned %q, want %d warnings about a VIP of another cluster",
+				t.Errorf("checkOtherFences() for cluster %s warned %q, want %d warnings about another cluster",
 					cluster, r.Warnings, warnings)
 			}
 		}

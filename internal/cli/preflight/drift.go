@@ -18,14 +18,15 @@ func (r *Report) CompareWithCluster(fetchState func(socket string) (*fsm.State, 
 	st, err := fetchState(cfg.Socket)
 	if err != nil || st.Name != cfg.Cluster {
 		if !baseline.IsZero() && !baseline.Matches(cfg.Document) {
-			r.warnf("vips, checks or hooks have changed since the file last agreed with the cluster, and may not "+
-				"be active. When the daemon is running, %s", drift.Advice(r.File, cfg.Document, baseline.Document))
+			r.warnf(kindNotApplied, "vips, checks or hooks have changed since the file last agreed with the "+
+				"cluster, and may not be active. When the daemon is running, %s",
+				drift.Advice(r.File, cfg.Document, baseline.Document))
 		}
 		return
 	}
 	switch edited, _ := drift.Compare(cfg.Document, st, baseline); {
 	case edited:
-		r.warnf("vips, checks or hooks differ from the cluster configuration and are not active: %s",
+		r.warnf(kindNotApplied, "vips, checks or hooks differ from the cluster configuration and are not active: %s",
 			drift.Advice(r.File, cfg.Document, st.Document))
 	case !drift.Equal(cfg.Document, st.Document):
 		r.Notes = append(r.Notes, "the cluster uses vips, checks and hooks that were applied from another file; "+

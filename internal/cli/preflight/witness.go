@@ -65,14 +65,14 @@ func (r *Report) recordWitnessLatency(cfg *config.Config, rtt time.Duration) {
 	w.LatencyMS = election.Millis(oneWay)
 	w.MinLeaseMS = math.Ceil(election.Millis(oneWay*doctor.MinOneWayTripsPerLease)*10) / 10
 	if w.MinLeaseMS > r.Plan.LeaseMS {
-		r.Warnings = append(r.Warnings, cfg.ErrorFor(config.Problem{
+		r.warnProblems(kindWitness, cfg, config.Problem{
 			Path:  "lease",
 			Value: cfg.Lease.String(),
 			Text: fmt.Sprintf("is too short for the witness: the one-way latency is %s, "+
 				"and the lease must be at least %d times that",
 				humanize.PreciseDuration(w.LatencyMS), doctor.MinOneWayTripsPerLease),
 			Hint: fmt.Sprintf("write %.0fms or more, or use a closer witness", math.Ceil(w.MinLeaseMS/10)*10),
-		}).Error())
+		})
 	}
 }
 

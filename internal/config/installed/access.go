@@ -2,7 +2,9 @@ package installed
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"os/user"
 	"path/filepath"
@@ -16,12 +18,45 @@ import (
 	"github.com/quorate/quorate/internal/config"
 )
 
-// ReviewOnHost is like Review for this host's scripts and systemd unit. It also follows symbolic
-// links, and checks that each program can be executed, and that its user is permitted to.
-func ReviewOnHost(doc fsm.Document) []config.Problem {
+// A HostReview holds the problems of the health checks and hooks on this host, by certainty.
+type HostReview struct {
+	Unusable   []config.Problem // a program, user or CA file is missing or cannot be used
+	Unverified []config.Problem // this process may not inspect a program that its user may be able to run
+	Suspect    []config.Problem // the results of Review
+}
+
+// ReviewOnHost combines Missing with Review for this host's scripts and systemd unit. It also follows
+// symbolic links, and checks that each program can be executed, and that its user is permitted to.
+func ReviewOnHost(doc fsm.Document) HostReview {
 	root := os.DirFS("/")
 	sandbox := LoadSandbox(root)
-	return slices.Concat(Review(root, doc, sandbox), reviewAccess(doc, sandbox), reviewExecutables(root, doc))
+	out := HostReview{Suspect: Review(root, doc, sandbox)}
+	unverified := unverifiableKeys(doc)
+	for _, p := range Missing(doc) {
+		if unverified[p.Path] {
+			p.Hint = "check that the command's user can run it, or run `quorate check` as root"
+			out.Unverified = append(out.Unverified, p)
+		} else {
+			out.Unusable = append(out.Unusable, p)
+		}
+	}
+	out.Unusable = slices.Concat(out.Unusable, reviewAccess(doc, sandbox), reviewExecutables(root, doc))
+	return out
+}
+
+// unverifiableKeys returns the keys of the commands that run as another user, and whose program this
+// process may not inspect. In its sandbox, the daemon cannot enter a private directory of that user.
+func unverifiableKeys(doc fsm.Document) map[string]bool {
+	out := map[string]bool{}
+	for _, a := range doc.Actions() {
+		c, ok := a.Does.(fsm.CommandCheck)
+		if !ok || len(c.Argv) == 0 || isRoot(c.User) && os.Geteuid() == 0 {
+			continue
+		}
+		_, err := os.Stat(c.Argv[0])
+		out[a.Path] = errors.Is(err, fs.ErrPermission)
+	}
+	return out
 }
 
 func reviewAccess(doc fsm.Document, sandbox Sandbox) []config.Problem {
@@ -37,7 +72,7 @@ func reviewAccess(doc fsm.Document, sandbox Sandbox) []config.Problem {
 		}
 		r := reviewer{problems: &p, key: a.Path, sandbox: sandbox}
 		r.checkVisible("the symbolic link "+c.Argv[0], program)
-		if len(r.hints) == 0 {
+		if len(r.advised) == 0 {
 			r.checkPermissions(program, cmp.Or(c.User, "0"))
 		}
 	}
@@ -63,7 +98,7 @@ func (r *reviewer) checkPermissions(program, userName string) {
 		if u.Uid == "0" {
 			text += ", which apply to root too in the daemon's systemd sandbox"
 		}
-		r.warn(text, "change its owner or mode, or move the program to /usr/local/bin")
+		r.warn(text, fixPermissions)
 		return
 	}
 }

@@ -29,7 +29,7 @@ func TestScriptDefects(t *testing.T) {
 		program := filepath.Join(t.TempDir(), "check")
 		must.Do(t, os.WriteFile(program, []byte(body), 0o700))
 		var got []config.Problem
-		for _, p := range ReviewOnHost(commandCheck("", program)) {
+		for _, p := range ReviewOnHost(commandCheck("", program)).Unusable {
 			if strings.Contains(p.Text, "cannot be executed") { // the host may have a sandbox too
 				got = append(got, p)
 			}

@@ -33,18 +33,12 @@ func Review(root fs.FS, doc fsm.Document, sandbox Sandbox) []config.Problem {
 		case fsm.ProcessOrUnit:
 			if action == "keepalived" || action == "keepalived.service" {
 				r.warn("the health check tests keepalived, so it fails on every node once keepalived is stopped",
-					hintTestService)
+					fixTestService)
 			}
 		}
 	}
 	return p
 }
-
-const (
-	hintTestService = "test the service behind the VIP instead, or remove the health check"
-	hintEditUnit    = " with `systemctl edit quorate`"
-	hintOwnService  = "do this in a separate service, and start it with `systemctl start`"
-)
 
 // A reviewer collects the warnings about one health check or hook.
 type reviewer struct {
@@ -53,14 +47,14 @@ type reviewer struct {
 	isCheck  bool
 	sandbox  Sandbox
 	root     fs.FS    // the host's file system
-	hints    []string // hints given so far
+	advised  []remedy // the remedies given so far
 }
 
 // warn adds a warning, unless an earlier one for this key has the same remedy.
-func (r *reviewer) warn(text, hint string) {
-	if !slices.Contains(r.hints, hint) {
-		r.hints = append(r.hints, hint)
-		r.problems.add(r.key, text, "", hint)
+func (r *reviewer) warn(text string, fix remedy) {
+	if !slices.Contains(r.advised, fix) {
+		r.advised = append(r.advised, fix)
+		r.problems.add(r.key, text, "", hints[fix])
 	}
 }
 
@@ -86,9 +80,12 @@ func (r *reviewer) checkVisible(subject, name string) {
 	if setting == "" {
 		return
 	}
+	fix := fixLeaveHome
+	if setting == privateTmp {
+		fix = fixLeaveTmp
+	}
 	r.warn(fmt.Sprintf("%s uses %s, which the daemon cannot see because of %s in its systemd sandbox",
-		subject, name, setting),
-		"move it to a directory such as /usr/local/bin, /etc/quorate or /run, or set "+setting+"=no"+hintEditUnit)
+		subject, name, setting), fix)
 }
 
 // writtenPath matches a file that is the target of a redirection, tee or touch.
@@ -103,12 +100,12 @@ func (r *reviewer) checkPaths(s source) {
 			if r.sandbox.isReadOnly(m[1]) {
 				r.warn(fmt.Sprintf("%s writes to %s, which is read-only because of ProtectSystem in the daemon's systemd sandbox",
 					s.location(l), m[1]),
-					"write to /run or /var instead, or add the path to ReadWritePaths"+hintEditUnit)
+					fixWritePath)
 			}
 		}
 		for _, name := range findPaths(l.text) {
 			// A script's own temporary files work in a private /tmp too.
-			isScratch := r.sandbox.hiddenBy(name) == "PrivateTmp" &&
+			isScratch := r.sandbox.hiddenBy(name) == privateTmp &&
 				(written[name] || strings.Contains(l.text, "mktemp"))
 			if !isScratch {
 				r.checkVisible(s.location(l), name)
@@ -130,16 +127,16 @@ func (r *reviewer) checkPrivileges(s source, user string) {
 		if m := mountCommand.FindStringSubmatch(l.text); m != nil && !r.isCheck && r.sandbox.hasMountNamespace() {
 			r.warn(fmt.Sprintf("%s runs %s, which has no effect outside the daemon's systemd sandbox",
 				s.location(l), m[1]),
-				"use a systemd mount unit, and start or stop it with systemctl")
+				fixMountUnit)
 		}
 		if m := moduleCommand.FindStringSubmatch(l.text); m != nil && r.sandbox.NoModules {
 			r.warn(fmt.Sprintf("%s runs %s, but the daemon's systemd sandbox lacks CAP_SYS_MODULE",
-				s.location(l), m[1]), hintOwnService)
+				s.location(l), m[1]), fixOwnService)
 		}
 		if !isRoot(user) && r.sandbox.NoNewPrivileges && sudoCommand.MatchString(l.text) {
 			r.warn(fmt.Sprintf("%s runs sudo as user %s, which fails because of NoNewPrivileges in the daemon's systemd sandbox",
 				s.location(l), user),
-				"remove user, so that the health check runs as root")
+				fixRunAsRoot)
 		}
 	}
 }
@@ -165,13 +162,13 @@ func (r *reviewer) checkKeepalived(s source) (found bool) {
 		switch {
 		case !r.isCheck:
 			r.warn(s.location(l)+" controls or tests keepalived, which no longer manages the VIPs",
-				"remove that command, unless keepalived still runs as a load balancer")
+				fixRemoveCommand)
 		case stopsProcess.MatchString(command) && !nullSignal.MatchString(command):
 			r.warn(s.location(l)+" fails over by stopping keepalived, which has no effect on quorate, "+
 				"so the VIP would stay on a node whose service is down",
-				"replace that command with `exit 1`")
+				fixReplaceStop)
 		default:
-			r.warn(s.location(l)+" tests keepalived, which will no longer be running", hintTestService)
+			r.warn(s.location(l)+" tests keepalived, which will no longer be running", fixTestService)
 		}
 	}
 	return found
@@ -213,7 +210,7 @@ func (r *reviewer) checkCanFail(argv []string, sources []source) {
 		}
 	}
 	r.warn(s.location(last)+" "+reason+", so the health check can never move a group",
-		"make it exit with a nonzero status when the service is down, or use an http, tcp or process health check")
+		fixExitStatus)
 }
 
 // searchesCommandLines matches pgrep -f with a plain name, followed by another command. The shell
@@ -225,6 +222,6 @@ var searchesCommandLines = regexp.MustCompile(`\bpgrep\s+-[acil]*f[acil]*\s+["']
 func (r *reviewer) checkFindsOwnShell(argv []string) {
 	if isShellCommand(argv) && argv[1] == "-c" && searchesCommandLines.MatchString(argv[2]) {
 		r.warn("pgrep -f finds the shell that runs the command, even if the service is down",
-			"run pgrep without a shell, or use a process health check")
+			fixNoShell)
 	}
 }

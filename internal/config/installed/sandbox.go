@@ -133,14 +133,20 @@ func isUnder(name string, dirs ...string) bool {
 	return slices.ContainsFunc(dirs, func(dir string) bool { return name == dir || strings.HasPrefix(name, dir+"/") })
 }
 
+// The unit settings that hide files.
+const (
+	protectHome = "ProtectHome"
+	privateTmp  = "PrivateTmp"
+)
+
 // hiddenBy returns the unit setting that hides the host's file name from the daemon, or "".
 func (s Sandbox) hiddenBy(name string) string {
 	switch {
 	case isUnder(name, s.Visible...):
 	case s.ProtectHome && isUnder(name, "/home", "/root", "/run/user"):
-		return "ProtectHome"
+		return protectHome
 	case s.PrivateTmp && isUnder(name, "/tmp", "/var/tmp"):
-		return "PrivateTmp"
+		return privateTmp
 	}
 	return ""
 }

@@ -16,9 +16,6 @@ import (
 // NoNewPrivileges. The mail commands depend on one: Postfix's postdrop, for example, then cannot
 // write to its queue, and retries until the hook is killed.
 
-const hintSMTP = "send the message over SMTP instead, for example with curl; see \"Email notifications\" in " +
-	"docs/recipes.md"
-
 var (
 	// programDirs is the PATH of a systemd service.
 	programDirs = []string{"/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"}
@@ -57,12 +54,12 @@ func (r *reviewer) checkSetID(s source, c fsm.CommandCheck) {
 			case slices.Contains(mailCommands, name):
 				if !smtpOption.MatchString(l.text) && !sendmailIsSMTPClient(r.root) {
 					r.warn(fmt.Sprintf("%s runs %s, which can hang or lose the message %s",
-						s.location(l), name, cause), hintSMTP)
+						s.location(l), name, cause), fixSMTP)
 				}
 			default:
 				if bit := neededBit(r.root, program, c.User); bit != "" {
 					r.warn(fmt.Sprintf("%s runs the %s program %s, which does not get its privileges %s",
-						s.location(l), bit, name, cause), hintOwnService)
+						s.location(l), bit, name, cause), fixOwnService)
 				}
 			}
 		}

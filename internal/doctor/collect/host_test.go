@@ -87,13 +87,20 @@ func TestInterfaceUses(t *testing.T) {
 		{
 			Interface: "eth0",
 			VIPs:      []netip.Addr{a("10.0.0.1"), a("2001:db8::1")},
+			Prefixes:  doc.Groups[0].Addresses[:2],
 			Adverts4:  true,
 			Adverts6:  true,
 			VMAC:      true,
 		},
-		{Interface: "eth1", VIPs: []netip.Addr{a("10.0.0.2")}, Adverts4: true, VMAC: true},
-		{Interface: "eth2", VIPs: []netip.Addr{a("10.0.1.1")}},
-		{Interface: noInterface, VIPs: []netip.Addr{a("10.0.2.1")}},
+		{
+			Interface: "eth1",
+			VIPs:      []netip.Addr{a("10.0.0.2")},
+			Prefixes:  doc.Groups[0].Addresses[2:],
+			Adverts4:  true,
+			VMAC:      true,
+		},
+		{Interface: "eth2", VIPs: []netip.Addr{a("10.0.1.1")}, Prefixes: doc.Groups[1].Addresses, Unicast: true},
+		{Interface: noInterface, VIPs: []netip.Addr{a("10.0.2.1")}, Prefixes: doc.Groups[2].Addresses},
 	}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("InterfaceUses() = %+v\nwant %+v", got, want)

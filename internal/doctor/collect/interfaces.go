@@ -29,6 +29,7 @@ type InterfaceUse struct {
 	WithRoutes         []netip.Addr
 	Keeping            []netip.Addr // the VIPs whose group has keep_connections
 	Adverts4, Adverts6 bool         // whether VRRP adverts are multicast on the interface
+	Unicast            bool         // whether any group sends unicast VRRP adverts
 	VMAC               bool         // whether any group uses a virtual MAC address
 }
 
@@ -73,6 +74,7 @@ func DescribeInterfaces(uses []InterfaceUse, delays map[string]vipctl.EgressQueu
 			VIPs:     humanize.Strings(u.VIPs),
 			Adverts4: u.Adverts4,
 			Adverts6: u.Adverts6,
+			Unicast:  u.Unicast,
 			VMAC:     u.VMAC,
 		}
 		if l, err := netlink.LinkByName(u.Interface); err == nil {
@@ -83,7 +85,7 @@ func DescribeInterfaces(uses []InterfaceUse, delays map[string]vipctl.EgressQueu
 			d.Up = a.RawFlags&unix.IFF_UP != 0
 			d.Carrier = a.RawFlags&unix.IFF_LOWER_UP != 0
 			d.NoARP = a.RawFlags&unix.IFF_NOARP != 0
-			d.Sysctls = effectiveSysctls(u.Interface)
+			d.Sysctls = effectiveSysctls(a.Name) // u.Interface may be an alternative name
 			d.OffSubnet = offSubnetVIPs(u, l)
 			d.Misrouted, d.ReturnPath = misroutedVIPs(u, l)
 			d.Misplaced = subnets.misplacedVIPs(u.Prefixes, l)

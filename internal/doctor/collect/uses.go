@@ -58,6 +58,7 @@ func InterfaceUses(doc fsm.Document, resolve InterfaceResolver) []InterfaceUse {
 				u.Keeping = append(u.Keeping, addr)
 			}
 			u.VMAC = u.VMAC || g.VMAC
+			u.Unicast = u.Unicast || len(g.VRRP.Unicast) > 0
 			if g.VRRP.ID != 0 && len(g.VRRP.Unicast) == 0 {
 				u.Adverts4 = u.Adverts4 || addr.Is4()
 				u.Adverts6 = u.Adverts6 || addr.Is6()

@@ -69,7 +69,11 @@ func (m subnetMap) misplacedVIPs(vips []netip.Prefix, l netlink.Link) *doctor.Mi
 		}
 		for _, subnet := range m.own[other.Attrs().Index] {
 			if found := vipsInSubnet(vips, subnet); len(found) > 0 {
-				return &doctor.MisplacedVIPs{VIPs: found, Subnet: subnet.Masked().String(), Interface: other.Attrs().Name}
+				return &doctor.MisplacedVIPs{
+					VIPs:      found,
+					Subnet:    subnet.Masked().String(),
+					Interface: other.Attrs().Name,
+				}
 			}
 		}
 	}

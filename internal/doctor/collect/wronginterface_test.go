@@ -54,7 +54,8 @@ func TestMisplacedVIPs(t *testing.T) {
 					return nil
 				})
 				if got != tt.want {
-					t.Errorf("as the %s, the other subnet of %s on %s = %q, want %q", role, tt.vip, tt.iface, got, tt.want)
+					t.Errorf("as the %s, the other subnet of %s on %s = %q, want %q",
+						role, tt.vip, tt.iface, got, tt.want)
 				}
 			}
 			check("standby")

@@ -137,6 +137,8 @@ func (e hostEvaluator) checkDisk() {
 	case d.MaxMS >= brokenDiskMS:
 		e.addHostFinding(Note, "disk", "%s: one of %d fsync calls took %s; the median is %s",
 			d.Path, d.Writes, humanize.FixedMillis(d.MaxMS), humanize.FixedMillis(d.MedianMS))
+	case d.Writes == 0:
+		e.addHostFinding(Note, "unknown", "disk: the test ended before the first write to %s", d.Path)
 	default:
 		e.addHostFinding(Healthy, "disk", "fsync takes %s (maximum %s)",
 			humanize.FixedMillis(d.MedianMS), humanize.FixedMillis(d.MaxMS))
@@ -146,6 +148,7 @@ func (e hostEvaluator) checkDisk() {
 // checkMemory checks that memory pressure cannot make the daemon wait for a disk. An unlocked heap
 // matters only on a host with swap.
 func (e hostEvaluator) checkMemory() {
+	e.expectChecks("memory-lock")
 	m := e.Host.Memory
 	if m == nil {
 		return
@@ -165,6 +168,9 @@ func (e hostEvaluator) checkMemory() {
 // duration.
 func (e hostEvaluator) checkWitness() {
 	w := e.Witness
+	if w != nil || e.Role != fsm.Witness.String() {
+		e.expectChecks("witness")
+	}
 	if w == nil {
 		return
 	}
@@ -183,6 +189,7 @@ func (e hostEvaluator) checkWitness() {
 // have not shortened their AS paths.
 func (e hostEvaluator) checkRoutes() {
 	for _, r := range e.Routes {
+		e.expectChecks("route", "path")
 		e.countCheck("route")
 		if r.Problem != "" {
 			e.addHostFinding(Broken, "route", "%s of group %q is unreachable: %s", r.Address, r.Group, r.Problem)
@@ -204,6 +211,7 @@ func (e hostEvaluator) checkRoutes() {
 // checkBGPSessions checks the hold time negotiated with each BGP neighbour.
 func (e hostEvaluator) checkBGPSessions() {
 	for _, s := range e.Sessions {
+		e.expectChecks("hold-time")
 		e.countCheck("hold-time")
 		switch {
 		case s.Local:
@@ -219,7 +227,7 @@ func (e hostEvaluator) checkBGPSessions() {
 // BlockingSettings returns the host settings that keep clients from reaching the VIPs on interfaces
 // that are otherwise healthy.
 func BlockingSettings(f *doctor.Facts) []nodestatus.SettingStatus {
-	e := hostEvaluator{evaluator: &evaluator{}, Facts: f}
+	e := hostEvaluator{evaluator: newEvaluator(doctor.ProbeResult{}), Facts: f}
 	for _, d := range f.Interfaces {
 		e.forInterface(d.Name).checkInterface(d)
 	}
@@ -231,6 +239,9 @@ func BlockingSettings(f *doctor.Facts) []nodestatus.SettingStatus {
 // the VIPs' new location after a failover.
 func (e hostEvaluator) addBlockingSetting(id string, addresses []string, format string, args ...any) {
 	e.addHostFinding(Broken, id, format, args...)
+	for _, a := range addresses {
+		e.blocked[nodeVIP{e.Name, a}] = true
+	}
 	e.settings = append(e.settings, nodestatus.SettingStatus{
 		ID:          id,
 		Addresses:   addresses,
@@ -266,14 +277,7 @@ func (e hostEvaluator) checkInterface(d doctor.Interface) {
 			d.Name, humanize.JoinTruncated(d.VIPs))
 	}
 	e.checkMisplacedVIPs(d)
-	var v4, v6 []string
-	for _, a := range d.VIPs {
-		if strings.Contains(a, ":") {
-			v6 = append(v6, a)
-		} else {
-			v4 = append(v4, a)
-		}
-	}
+	v4, v6 := splitByFamily(d.VIPs)
 	if v4 != nil {
 		e.checkIPv4Sysctls(d, v4)
 	}
@@ -323,7 +327,9 @@ func (e hostEvaluator) checkRelay(d doctor.Interface) {
 }
 
 func (e hostEvaluator) checkIPv4Sysctls(d doctor.Interface, vips []string) {
-	switch v := d.Sysctls["arp_ignore"]; {
+	switch v, known := d.Sysctls["arp_ignore"]; {
+	case !known:
+		e.addHostFinding(Note, "unknown", "arp-ignore: cannot read the sysctls of %s", d.Name)
 	case v == 8:
 		e.addBlockingSetting("arp-ignore", vips, "arp_ignore is 8 on %s: the kernel answers no ARP requests", d.Name)
 	case v == 2 && len(d.OffSubnet) > 0:
@@ -344,4 +350,15 @@ func (e hostEvaluator) checkIPv4Sysctls(d doctor.Interface, vips []string) {
 	if v, ok := d.Sysctls["promote_secondaries"]; ok && v == 0 {
 		e.addHostFinding(Note, "promote-secondaries", "promote_secondaries is 0 on %s", d.Name)
 	}
+}
+
+func splitByFamily(addresses []string) (v4, v6 []string) {
+	for _, a := range addresses {
+		if strings.Contains(a, ":") {
+			v6 = append(v6, a)
+		} else {
+			v4 = append(v4, a)
+		}
+	}
+	return v4, v6
 }

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/doctor"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
@@ -27,17 +26,16 @@ func (e *evaluator) checkLAN() {
 	type foreign struct{ address, mac string }
 	seen := map[foreign]bool{}
 	for _, f := range e.facts {
-		for _, d := range f.Interfaces {
-			if e.in.Daemon && d.Index != 0 && len(d.VIPs) > 0 {
-				e.countCheck("duplicate-address")
-			}
-		}
 		host := hostEvaluator{evaluator: e, Facts: f}
+		host.countLANChecks()
+		usesVRRP := slices.ContainsFunc(f.Interfaces, doctor.Interface.UsesVRRP)
 		for _, c := range f.Claims {
-			if own[c.MAC] || isVirtualMAC(c.MAC) {
+			if own[c.MAC] || usesVRRP && isVirtualMAC(c.MAC) {
 				continue
 			}
-			if key := (foreign{c.Address, c.MAC}); !seen[key] && !e.isMigrationPeerClaim(c) {
+			if e.isMigrationPeerClaim(c) {
+				e.refuted["duplicate-address"] = true
+			} else if key := (foreign{c.Address, c.MAC}); !seen[key] {
 				seen[key] = true
 				host.forInterface(c.Interface).reportClaim(c)
 			}
@@ -45,7 +43,22 @@ func (e *evaluator) checkLAN() {
 		for _, r := range f.ForeignRouters {
 			host.forInterface(r.Interface).checkForeignRouter(r)
 		}
-		if e.in.Daemon && f.Role != fsm.Witness.String() && len(f.Interfaces) > 0 {
+	}
+}
+
+// countLANChecks records on which interfaces the node has looked for other hosts and routers.
+func (e hostEvaluator) countLANChecks() {
+	for _, d := range e.Interfaces {
+		listened := e.in.Daemon && isRunning(d) && !hasSkipped(e.Facts, "lan")
+		e.expectChecks("duplicate-address")
+		if listened {
+			e.countCheck("duplicate-address")
+		}
+		if !d.UsesVRRP() {
+			continue
+		}
+		e.expectChecks("vrid-collision")
+		if listened {
 			e.countCheck("vrid-collision")
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/doctor"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
@@ -73,6 +74,10 @@ func findPath(f *doctor.Facts, to string) (doctor.PathStats, bool) {
 
 // checkClusterPort checks TCP and UDP on the cluster port, which carries Raft and lease traffic.
 func (e *evaluator) checkClusterPort(from, to *doctor.Facts) {
+	e.expectChecks("tcp", "udp", "mtu", "rtt")
+	if from.Instance < to.Instance {
+		e.expectChecks("clock-rate", "clock-wall")
+	}
 	path, measured := findPath(from, to.Instance)
 	if !measured {
 		return
@@ -128,7 +133,10 @@ func (e *evaluator) checkRTTAndClocks(from, to *doctor.Facts, p doctor.PathStats
 		return // compare the clocks only once per pair
 	}
 	if p.RateErrPPM > 0 {
-		e.countCheck("clock-rate")
+		// On a slow path, the measurement can be too imprecise to rule out an unsafe difference.
+		if math.Abs(p.RatePPM)+p.RateErrPPM <= brokenRatePPM {
+			e.countCheck("clock-rate")
+		}
 		if off := math.Abs(p.RatePPM) - p.RateErrPPM; off > warnRatePPM {
 			grade := Warning
 			if off > brokenRatePPM {
@@ -149,11 +157,39 @@ func (e *evaluator) checkRTTAndClocks(from, to *doctor.Facts, p doctor.PathStats
 // checkSharedLANs checks each LAN that the two nodes should have in common.
 func (e *evaluator) checkSharedLANs(from, to *doctor.Facts) {
 	for _, out := range from.Interfaces {
+		if to.Role == fsm.Member.String() && !slices.ContainsFunc(to.Interfaces, out.SharesLAN) {
+			e.expectLANChecks(out, out) // the receiver does not know these VIPs yet
+		}
 		for _, in := range to.Interfaces {
-			if isRunning(out) && isRunning(in) && out.SharesLAN(in) {
+			if !out.SharesLAN(in) {
+				continue
+			}
+			e.expectLANChecks(out, in)
+			if isRunning(out) && isRunning(in) {
 				e.checkSharedLAN(from, to, out, in)
 			}
 		}
+	}
+}
+
+// expectLANChecks records the checks that apply to frames from the interface out to in.
+func (e *evaluator) expectLANChecks(out, in doctor.Interface) {
+	e.expectChecks("lan", "mtu")
+	if out.Adverts4 && in.Adverts4 {
+		e.expectChecks("multicast", "protocol-112")
+	}
+	if out.Adverts6 && in.Adverts6 {
+		e.expectChecks("multicast", "protocol-112")
+	}
+	if out.VMAC {
+		e.expectChecks("forged-mac")
+	}
+	v4, v6 := splitByFamily(in.VIPs)
+	if len(v4) > 0 {
+		e.expectChecks("garp")
+	}
+	if len(v6) > 0 {
+		e.expectChecks("na")
 	}
 }
 

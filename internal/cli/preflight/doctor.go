@@ -1,0 +1,210 @@
+package preflight
+
+// This file runs the tests of `quorate check` for `quorate doctor`.
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/internal/util/humanize"
+)
+
+// Limits that keep a node's reply small, however many groups have the same problem.
+const (
+	maxFindingsPerKind = 10
+	maxTextSize        = 600 // bytes
+)
+
+// ExamineRunning examines the host of a daemon that was started with cfg: the groups that are active,
+// and the file as it is now. st is the cluster's state, or nil if the node has no cluster.
+func ExamineRunning(cfg *config.Config, st *fsm.State) doctor.Preflight {
+	active := *cfg
+	if st != nil {
+		active.Document = st.Document
+	}
+	file := Report{File: cfg.Path()}
+	file.examineAgain()
+	if st != nil {
+		file.CompareWithCluster(func(string) (*fsm.State, error) { return st, nil })
+	}
+	return summarize(mergeWithActive(file.Findings, &active))
+}
+
+// ExamineStopped examines cfg on a host whose daemon is not running.
+func ExamineStopped(ctx context.Context, cfg *config.Config) doctor.Preflight {
+	file := Report{File: cfg.Path()}
+	file.checkSettings(cfg)
+	_, err := file.checkNode(cfg)
+	file.warnIfIncomplete(err)
+	if file.OK {
+		file.checkWitness(ctx, cfg)
+	}
+	for i, f := range file.Findings {
+		if f.Level == levelError && !file.Starts {
+			file.Findings[i].kind.severity = doctor.Broken
+		}
+	}
+	return summarize(mergeWithActive(file.Findings, cfg))
+}
+
+// DescribeInvalid returns the findings for the errors of a file that the user has read. Unlike the
+// findings that a daemon sends, they show all that `quorate check` would.
+func DescribeInvalid(errs config.Errors) (out doctor.Preflight) {
+	for _, e := range errs {
+		out.Findings = append(out.Findings, toDoctorFinding(kindConfig.id, doctor.Broken, *e))
+	}
+	return out
+}
+
+// examineAgain reads and examines the file of a running daemon.
+func (r *Report) examineAgain() {
+	if info, err := os.Stat(r.File); err == nil && !info.Mode().IsRegular() {
+		r.warnIfIncomplete(errors.New("only a regular file can be read again"))
+		return
+	}
+	cfg, err := config.Load(r.File)
+	if err != nil {
+		r.addErrors(kindConfig, splitErrors(err)...)
+		return
+	}
+	r.checkSettings(cfg)
+	_, err = r.checkNode(cfg)
+	r.warnIfIncomplete(err)
+}
+
+func (r *Report) warnIfIncomplete(err error) {
+	if err != nil {
+		r.warnf(kindUnknown, "not checked: %v", err)
+	}
+}
+
+// mergeWithActive returns the findings about the active groups, followed by the other findings about
+// the file. The groups in a node's file can be outdated or not applied yet, so a problem that only
+// they have is a note.
+func mergeWithActive(ofFile []Finding, active *config.Config) (all []Finding) {
+	type key struct{ id, path, value string }
+	isActive := map[key]bool{}
+	for _, f := range examineActive(active) {
+		isActive[key{f.ID, f.detail.Path, f.detail.Value}] = true
+		f.detail.File = "" // the cluster configuration has no position in this node's file
+		all = append(all, f)
+	}
+	for _, f := range ofFile {
+		if isActive[key{f.ID, f.detail.Path, f.detail.Value}] {
+			continue
+		}
+		if f.kind.ofGroups {
+			f.kind.severity = doctor.Note
+		}
+		all = append(all, f)
+	}
+	return all
+}
+
+// examineActive returns the findings about the groups that the node may hold.
+func examineActive(cfg *config.Config) []Finding {
+	var r Report
+	links, err := Links(cfg.Document)
+	if err != nil {
+		r.warnIfIncomplete(err)
+		return r.Findings
+	}
+	own := *cfg
+	own.Document = usedBy(cfg.Node, cfg.Document)
+	r.checkGroups(&own, config.WithoutVIPs(cfg.Document, links))
+	return slices.DeleteFunc(r.Findings, func(f Finding) bool { return !f.kind.ofGroups && f.kind != kindUnknown })
+}
+
+// usedBy returns doc with only the groups that the node may hold, and their health checks and hooks.
+func usedBy(node string, doc fsm.Document) fsm.Document {
+	doc.Groups = slices.DeleteFunc(slices.Clone(doc.Groups), func(g fsm.Group) bool {
+		priority, named := g.Priority[node]
+		return named && priority == 0
+	})
+	if len(doc.Groups) == 0 {
+		return fsm.Document{}
+	}
+	used := map[string]bool{}
+	for _, g := range doc.Groups {
+		for _, name := range g.Checks {
+			used[name] = true
+		}
+	}
+	doc.Checks = slices.DeleteFunc(slices.Clone(doc.Checks), func(c fsm.Check) bool { return !used[c.Name] })
+	return doc
+}
+
+// summarize converts findings to the form in which they leave the host.
+func summarize(all []Finding) (out doctor.Preflight) {
+	total := map[kind]int{}
+	for _, f := range all {
+		total[f.kind]++
+	}
+	seen := map[kind]int{}
+	for _, f := range all {
+		seen[f.kind]++
+		if seen[f.kind] > maxFindingsPerKind {
+			continue
+		}
+		converted := toDoctorFinding(f.ID, f.kind.severity, withoutSecrets(f))
+		if f.kind.ofGroups && f.kind.severity == doctor.Note {
+			converted.Message += " (not in use on the node)"
+		}
+		if omitted := total[f.kind] - maxFindingsPerKind; omitted > 0 && seen[f.kind] == maxFindingsPerKind {
+			converted.Message += fmt.Sprintf(" (and at least %s)", humanize.Count(omitted, "similar finding"))
+		}
+		out.Findings = append(out.Findings, converted)
+	}
+	return out
+}
+
+func toDoctorFinding(id string, severity doctor.Severity, e config.Error) doctor.Finding {
+	advice := e.Hint
+	e.Hint = ""
+	return doctor.Finding{ID: id, Severity: severity, Message: truncate(e.Error()), Advice: truncate(advice)}
+}
+
+func truncate(text string) string {
+	if len(text) <= maxTextSize {
+		return text
+	}
+	return strings.ToValidUTF8(text[:maxTextSize], "") + "…"
+}
+
+var (
+	// nearSecret matches the key paths at or beside a password, a token, a URL or program arguments.
+	nearSecret = regexp.MustCompile(`^(?:witness|bgp|checks)\b|\b(?:hooks|vrrp)\b`)
+	// plainPath matches a key path into which no value has slipped, as in {password:secret}.
+	plainPath = regexp.MustCompile(`^[\w.\[\]-]+$`)
+)
+
+// withoutSecrets returns the details of f without the parts that may quote a secret from the file.
+// The doctor's report goes into support bundles, and to users who may not read the file.
+func withoutSecrets(f Finding) config.Error {
+	e := *f.detail
+	switch f.ID {
+	case kindConfigWarning.id:
+		if nearSecret.MatchString(e.Path) {
+			e.Value = ""
+			e.Hint = ""
+		}
+	case kindConfig.id:
+		isReadError := e.File == ""
+		if !isReadError && (nearSecret.MatchString(e.Path) || !plainPath.MatchString(e.Path)) {
+			return config.Error{File: e.File, Line: e.Line, Column: e.Column, Text: "the file has an error"}
+		}
+		if e.Value != "" {
+			e.Value = ""
+			e.Hint = "" // may repeat the value
+		}
+	}
+	return e
+}
