@@ -181,7 +181,7 @@ var laterFields = map[string]bool{
 	"Proven": true, "Reaches": true, "Others": true, "Relays": true, "Failed": true,
 	"Links": true, "KeepsConnections": true, "Lapsed": true, "Cause": true, "Hooks": true, "StartUnknown": true,
 	"Service": true, "Checks": true, "Stopped": true, "Started": true, "StopOutcome": true, "NodeHooks": true,
-	"HealthChanges": true, "StartFailed": true, "HeavyLoss": true,
+	"HealthChanges": true, "StartFailed": true, "HeavyLoss": true, "Outage": true, "ServedUntil": true,
 }
 
 // populate recursively sets all fields of v. Numbers get distinct values where their type allows.
