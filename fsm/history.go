@@ -89,7 +89,8 @@ type Event struct {
 
 // FailoverPhases breaks down the duration of a change of owner. Each phase is measured on a single
 // node's clock. The leader reports Detected, Elected and Committed, and the new owner reports the
-// rest.
+// rest. Committed, or Waited in a planned move, also takes up any part of TakeoverTiming.Outage that
+// the other phases do not cover.
 type FailoverPhases struct {
 	// From the last time the old owner was known to hold the group until it was declared lost.
 	Detected time.Duration `json:",omitzero"`
@@ -144,6 +145,23 @@ func (e *Event) measuredOutage() (time.Duration, bool) {
 	return out, true
 }
 
+// extendOutage lengthens one phase if the phases add up to less than the given outage. The leader
+// and the new owner each time their own steps, so no phase covers the time that the assignment took
+// to reach the new owner.
+func (e *Event) extendOutage(outage time.Duration) {
+	sum, ok := e.measuredOutage()
+	if !ok || sum >= outage {
+		return
+	}
+	if e.From.IsZero() || e.Reason.ServesUntilApplied() {
+		e.Phases.Waited += outage - sum
+		return
+	}
+	// The difference includes the commit if the leader has yet to report it. A nonzero Committed
+	// keeps that report from counting a second time.
+	e.Phases.Committed += outage - sum
+}
+
 // ServesUntilApplied reports whether, in a move for this reason, the old owner keeps serving the
 // group until it applies the change.
 func (r Reason) ServesUntilApplied() bool {
@@ -185,6 +203,11 @@ type TakeoverTiming struct {
 	Group                    string
 	Epoch                    uint64
 	Waited, Bound, Announced time.Duration // see FailoverPhases
+	// Outage is the time from when any node was last known to serve the group until the first
+	// announcement. StartUnknown is set instead if the new owner cannot tell. Both require format
+	// version 8.
+	Outage       time.Duration `json:",omitempty"`
+	StartUnknown bool          `json:",omitempty"`
 	// The remaining fields are set for a group with a before_active hook, and require format version
 	// 8. See FailoverPhases and Event.
 	Stopped, Started time.Duration `json:",omitempty"`
@@ -311,6 +334,8 @@ func (s *State) applyReport(index uint64, c Command) {
 			e.StopOutcome = o.StopOutcome
 			e.Phases.Bound = max(0, o.Bound)
 			e.Phases.Announced = max(0, o.Announced)
+			e.StartUnknown = e.StartUnknown || o.StartUnknown
+			e.extendOutage(o.Outage)
 		}
 	}
 	for _, o := range r.Reopened {

@@ -33,6 +33,7 @@ type groupLease struct {
 
 	releasedAt  election.Instant // when the group was released; zero if there is no release to send
 	repeatUntil election.Instant // until when the release is retransmitted
+	servedUntil election.Instant // see election.GroupRelease.ServedUntil
 	refusal     refusal
 }
 

@@ -151,14 +151,17 @@ func (g *group) takeoverTiming() fsm.TakeoverTiming {
 	t := &g.timings
 	stoppedElsewhereAt := max(t.leaseGrantedAt, t.stoppedElsewhereAt)
 	preparedAt := max(stoppedElsewhereAt, t.preparedAt)
+	outage, known := g.measureOutage()
 	return fsm.TakeoverTiming{
-		Group:       g.name,
-		Epoch:       t.epoch,
-		Waited:      t.leaseGrantedAt.Sub(t.assignedAt),
-		Stopped:     stoppedElsewhereAt.Sub(t.leaseGrantedAt),
-		Started:     preparedAt.Sub(stoppedElsewhereAt),
-		Bound:       t.installedAt.Sub(preparedAt),
-		Announced:   g.shared.Since(t.installedAt),
-		StopOutcome: g.preparation.outcome,
+		Group:        g.name,
+		Epoch:        t.epoch,
+		Waited:       t.leaseGrantedAt.Sub(t.assignedAt),
+		Stopped:      stoppedElsewhereAt.Sub(t.leaseGrantedAt),
+		Started:      preparedAt.Sub(stoppedElsewhereAt),
+		Bound:        t.installedAt.Sub(preparedAt),
+		Announced:    g.shared.Since(t.installedAt),
+		StopOutcome:  g.preparation.outcome,
+		Outage:       outage,
+		StartUnknown: !known,
 	}
 }

@@ -50,6 +50,13 @@ func (c *Controller) AddTimings(r fsm.Report) {
 			r.Reopened[i].Cause = fsm.LapseCause{}
 		}
 	}
+	if c.shared.State.Level < 8 { // nor the new owner's measurement of the outage
+		r.Opened = slices.Clone(r.Opened)
+		for i := range r.Opened {
+			r.Opened[i].Outage = 0
+			r.Opened[i].StartUnknown = false
+		}
+	}
 	if len(r.Opened)+len(r.Reopened)+len(r.Failed)+len(r.Lapsed) > 0 {
 		c.scheduleReport()
 		all := &c.timings

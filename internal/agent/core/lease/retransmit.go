@@ -32,9 +32,10 @@ const maxRetransmits = 12
 
 // A peerPath holds this node's knowledge of the network path to one peer.
 type peerPath struct {
-	meter election.LinkMeter
-	clock peerClock
-	jumps jumpMeter
+	meter  election.LinkMeter
+	clock  peerClock
+	offset offsetBounds
+	jumps  jumpMeter
 	// The peer seems to have been paused with its clock stopped, and was sent no renewal since.
 	needsStamp bool
 	// replyTime is the smoothed time that the peer takes to reply to a renewal, or zero if unknown.
@@ -122,6 +123,7 @@ func (m *Manager) recordReply(a election.Answer) {
 func (m *Manager) OnPeerRenewal(r election.Renewal) {
 	p := m.pathTo(r.From)
 	p.clock.update(m.shared.Now, r.Stamp)
+	p.offset.record(m.shared, r)
 	p.meter.OnReceived(m.shared.Now, r, m.shared.Self.ID, m.shared.Detector.SilenceTimeout(r.From))
 	age := r.ContactAge(m.shared.Self.ID)
 	if age < 0 {

@@ -1,0 +1,73 @@
+package lease
+
+import (
+	"slices"
+	"time"
+
+	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/agent/core"
+)
+
+// This file converts the timestamps of peers to this node's clock, for the event history. The time
+// of arrival would not do, because datagrams can be delayed, and wait while this node is paused. No
+// decision depends on the result.
+
+// offsetSamples is how many samples of a peer's clock are kept. More would tolerate longer delays,
+// but let the clocks drift further apart.
+const offsetSamples = 8
+
+// An offsetBounds tracks how far a peer's clock is ahead of this node's.
+type offsetBounds struct {
+	boot election.BootID
+	// A renewal was sent before it arrived, which gives a lower bound. It was sent after the time
+	// that it echoes, which gives an upper bound. Only voters get an echo.
+	lower, upper []time.Duration
+}
+
+func (b *offsetBounds) record(s *core.NodeState, r election.Renewal) {
+	if b.boot != r.Stamp.Boot {
+		*b = offsetBounds{boot: r.Stamp.Boot}
+	}
+	lower := r.Stamp.At.Sub(s.Now)
+	b.lower = appendSample(b.lower, lower)
+	if age, ok := echoAge(s, r); ok {
+		b.upper = appendSample(b.upper, lower+age)
+	} else {
+		b.upper = b.upper[:0]
+	}
+}
+
+// echoAge returns the age of the timestamp that a renewal echoes to this node. It returns false if
+// there is none from this process, because one from before a reboot belongs to another clock.
+func echoAge(s *core.NodeState, r election.Renewal) (time.Duration, bool) {
+	const maxDrift = 10 * time.Millisecond
+	counters, ok := r.CountersFor(s.Self.ID)
+	micros := int32(uint32(time.Duration(s.Now).Microseconds()) - counters.Echo) // the echo wraps around
+	age := time.Duration(micros) * time.Microsecond
+	return max(0, age), ok && age > -maxDrift && age <= s.Since(s.StartedAt)
+}
+
+func appendSample(samples []time.Duration, d time.Duration) []time.Duration {
+	if len(samples) == offsetSamples {
+		samples = slices.Delete(samples, 0, 1)
+	}
+	return append(samples, d)
+}
+
+// LocalTime converts a recent timestamp of a peer to this node's clock, or returns zero if the
+// peer's clock is unknown. On a voter the result errs on the early side. On other nodes it is late
+// by the delay of the fastest recent renewal.
+func (m *Manager) LocalTime(peer fsm.InstanceID, stamp election.Timestamp) election.Instant {
+	p := m.retransmit.paths[peer]
+	if p == nil || p.offset.boot != stamp.Boot || len(p.offset.lower) == 0 {
+		return 0
+	}
+	offset := slices.Max(p.offset.lower)
+	if len(p.offset.upper) > 0 {
+		offset = max(offset, slices.Min(p.offset.upper))
+	} else if m.shared.VoterLog.Last.Has(m.shared.Self.ID) {
+		return 0
+	}
+	return max(0, min(m.shared.Now, stamp.At.Add(-offset)))
+}
