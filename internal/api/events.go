@@ -89,13 +89,16 @@ type Cause struct {
 	Message           string  `json:"message"` // The same information as a sentence.
 }
 
-// Phases holds the durations of the phases of an owner change, in milliseconds. All but the first
-// two are absent until the new owner has reported them.
+// Phases holds the durations of the phases of an owner change, in milliseconds. They add up to the
+// event's outage. Those from WaitedMS on are absent until the new owner has reported them.
 type Phases struct {
+	// How long the group was already down, because no node was healthy or earlier owners did not
+	// bring it up; absent if it was not.
+	BeforeMS float64 `json:"before_ms,omitempty"`
 	// The time from the last contact with the previous owner until it was declared lost.
 	DetectedMS float64 `json:"detected_ms"`
 	// the time from declaring the previous owner lost until a new owner was assigned, including any
-	// leader election
+	// leader election; 0 in a planned move, where the previous owner serves during that time
 	ElectedMS float64 `json:"elected_ms"`
 	// the time from the assignment until a majority confirmed that all other leases had expired;
 	// like the following fields, absent until the new owner has reported

@@ -61,10 +61,7 @@ func toAPIEvent(st *fsm.State, e *fsm.Event) Event {
 		out.Checks = e.Why
 		p := e.Phases
 		if e.Opened || p.Detected+p.Elected+p.Committed > 0 {
-			out.Phases = &Phases{
-				DetectedMS: election.Millis(p.Detected),
-				ElectedMS:  election.Millis(p.Elected + p.Committed),
-			}
+			out.Phases = phasesUntilAssigned(e)
 		}
 		if e.Opened {
 			out.Phases.WaitedMS = new(election.Millis(p.Waited))
@@ -72,6 +69,18 @@ func toAPIEvent(st *fsm.State, e *fsm.Event) Event {
 			out.Phases.AnnouncedMS = new(election.Millis(p.Announced))
 		}
 		addHookPhases(&out, st, e)
+	}
+	return out
+}
+
+// phasesUntilAssigned returns the phases up to the assignment of the new owner, except for those
+// that fsm.Event.Outage does not count. A first assignment has no outage, and keeps all phases.
+func phasesUntilAssigned(e *fsm.Event) *Phases {
+	out := &Phases{BeforeMS: election.Millis(e.Before)}
+	isFailover := !e.From.IsZero() && !e.Reason.ServesUntilApplied()
+	if isFailover || e.Reason == fsm.ReasonFirstOwner {
+		out.DetectedMS = election.Millis(e.Phases.Detected)
+		out.ElectedMS = election.Millis(e.Phases.Elected + e.Phases.Committed)
 	}
 	return out
 }

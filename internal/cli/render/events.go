@@ -83,6 +83,9 @@ func DescribeOutage(e api.Event) string {
 	}
 	var parts []string
 	add := func(phase string, ms float64) { parts = append(parts, phase+" "+humanize.BareMillis(ms)) }
+	if e.Phases.BeforeMS > 0 {
+		add("before", e.Phases.BeforeMS)
+	}
 	if e.Phases.DetectedMS+e.Phases.ElectedMS > 0 {
 		add("detected", e.Phases.DetectedMS)
 		add("elected", e.Phases.ElectedMS)
