@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/tests/sim/raftmodel"
 )
 
@@ -25,6 +26,9 @@ type safetyMonitor struct {
 	// duration of each outage so far.
 	servedUntil time.Duration
 	outages     []time.Duration
+	// takeovers holds the outage that each assignment of the group "web" ended, by epoch.
+	takeovers   map[uint64]time.Duration
+	newestState *fsm.State // the state with the highest index that any host has applied
 }
 
 func (w *World) tracef(format string, args ...any) {
@@ -107,6 +111,10 @@ func (w *World) trackOutages(a int) {
 	}
 	if v.servedUntil > 0 && v.servedUntil < w.now {
 		v.outages = append(v.outages, w.now-v.servedUntil)
+		epoch := h.epochs["web"]
+		if _, seen := v.takeovers[epoch]; !seen && w.state(h).Assignments["web"].Owner == h.node.ID {
+			v.takeovers[epoch] = w.now - v.servedUntil
+		}
 	}
 	v.servedUntil = h.expiresAt[0]
 	if !h.lifetimeFence {
@@ -127,6 +135,9 @@ func (w *World) Holder(a int) *host {
 // checkEpochs checks that a group's epoch never decreases within one run of a process, except when
 // a late snapshot is restored.
 func (w *World) checkEpochs(h *host, applied raftmodel.Applied) {
+	if newest := w.monitor.newestState; newest == nil || applied.State.Index > newest.Index {
+		w.monitor.newestState = applied.State
+	}
 	for _, g := range applied.State.Document.Groups {
 		e := applied.State.Assignments[g.Name].Epoch
 		if e < h.epochs[g.Name] && e != 0 && !applied.Restored {
