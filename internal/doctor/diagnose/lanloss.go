@@ -1,0 +1,30 @@
+package diagnose
+
+import (
+	"fmt"
+
+	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/util/humanize"
+)
+
+// lanLossFindings warns about this node's interfaces that lose packets on a LAN of the VIPs. A node
+// has one such finding at most, because one bad cable can affect hundreds of VLANs.
+func lanLossFindings(s nodestatus.Status) (out findingList) {
+	var lossy []string
+	for _, l := range s.LANLoss {
+		direction := "to and from"
+		switch {
+		case l.LossIn == 0:
+			direction = "to"
+		case l.LossOut == 0:
+			direction = "from"
+		}
+		lossy = append(lossy, fmt.Sprintf("%s (%.0f%% %s %s)",
+			l.Interface, 100*max(l.LossOut, l.LossIn), direction, humanize.JoinTruncated(l.Peers)))
+	}
+	if len(lossy) > 0 {
+		out.add("lan-loss", Warning, catalog["lan-loss"].advice, "node %s has packet loss on the VIPs' LAN: %s",
+			s.Node, humanize.JoinTruncated(lossy))
+	}
+	return out
+}
