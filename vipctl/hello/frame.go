@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 )
 
 // EtherType is the EtherType of hello frames. It is the first of the two that IEEE Std 802 reserves
@@ -23,7 +24,8 @@ const EtherType = 0x88b5
 //	12      tags of the nodes recently seen on this LAN, 4 bytes each
 //
 // An optional trailer follows, which older versions ignore: the number of unreachable VIPs, at most
-// MaxUnreachableVIPs, and then those addresses, 16 bytes each.
+// MaxUnreachableVIPs, and then those addresses, 16 bytes each. After that may come the 16-bit length
+// of Hello.Extension, and its bytes.
 const (
 	magic     = "qH"
 	version   = 1
@@ -52,6 +54,8 @@ type Hello struct {
 	Cluster, From ShortID
 	Hears         []ShortID
 	Silent        []netip.Addr
+	// Extension is data that this package does not interpret. It must fit into the frame.
+	Extension []byte
 }
 
 // ErrMalformed is wrapped by every error that Parse returns.
@@ -65,12 +69,17 @@ func (h Hello) Append(b []byte) []byte {
 	for _, t := range append([]ShortID{h.Cluster, h.From}, peers...) {
 		b = binary.BigEndian.AppendUint32(b, uint32(t))
 	}
-	if unreachable := h.Silent[:min(len(h.Silent), MaxUnreachableVIPs)]; len(unreachable) > 0 {
+	unreachable := h.Silent[:min(len(h.Silent), MaxUnreachableVIPs)]
+	if len(unreachable) > 0 || len(h.Extension) > 0 {
 		b = append(b, byte(len(unreachable)))
 		for _, a := range unreachable {
 			raw := a.As16()
 			b = append(b, raw[:]...)
 		}
+	}
+	if len(h.Extension) > 0 {
+		b = binary.BigEndian.AppendUint16(b, uint16(len(h.Extension)))
+		b = append(b, h.Extension...)
 	}
 	return b
 }
@@ -101,6 +110,20 @@ func Parse(b []byte) (h Hello, err error) {
 		for i := range min(int(rest[0]), MaxUnreachableVIPs, (len(rest)-1)/16) {
 			h.Silent = append(h.Silent, netip.AddrFrom16([16]byte(rest[1+16*i:])).Unmap())
 		}
+		h.Extension = parseExtension(rest[min(len(rest), 1+16*int(rest[0])):])
 	}
 	return h, nil
+}
+
+// parseExtension returns a copy of the extension at the start of b, or nil if b is only padding or
+// is truncated.
+func parseExtension(b []byte) []byte {
+	if len(b) < 2 {
+		return nil
+	}
+	size := int(binary.BigEndian.Uint16(b))
+	if size == 0 || size > len(b)-2 {
+		return nil
+	}
+	return slices.Clone(b[2 : 2+size])
 }

@@ -23,6 +23,12 @@ func TestFrame(t *testing.T) {
 	if got, err := Parse(append(full.Append(nil), 0)); err != nil || !reflect.DeepEqual(got, full) {
 		t.Errorf("Parse(frame with unreachable VIPs) = %+v, %v; want %+v", got, err, full)
 	}
+	for _, extended := range []Hello{h, full} {
+		extended.Extension = []byte{1, 2, 0}
+		if got, err := Parse(append(extended.Append(nil), 0)); err != nil || !reflect.DeepEqual(got, extended) {
+			t.Errorf("Parse(frame with an extension) = %+v, %v; want %+v", got, err, extended)
+		}
+	}
 	for n := range b {
 		if got, err := Parse(b[:n]); !errors.Is(err, ErrMalformed) {
 			t.Errorf("Parse(first %d of %d bytes) = %+v, %v; want ErrMalformed", n, len(b), got, err)

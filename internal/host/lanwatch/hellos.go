@@ -12,6 +12,7 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/host/lanwatch/lanloss"
 	"github.com/quorate/quorate/vipctl"
 	"github.com/quorate/quorate/vipctl/hello"
 )
@@ -72,7 +73,11 @@ type helloPort struct {
 	core.HelloLink
 	hello.LANMonitor
 	socket helloSocket      // nil while the socket is not open
-	dueAt  election.Instant // when to poll the port next
+	dueAt  election.Instant // when the LANMonitor must run next
+
+	loss      lanloss.Meter
+	lossDueAt election.Instant // when the meter must run next
+	testing   bool             // test frames are being sent on the LAN
 }
 
 // RunHellos exchanges hellos on the interfaces passed to SetHelloLinks, until ctx is cancelled.
@@ -125,6 +130,7 @@ func (h *helloRunner) configure(cfg core.SetHelloLinks) {
 		p.Cluster = cfg.Cluster
 		p.Self = cfg.Self
 		p.Nodes = cfg.Nodes
+		p.configureMeter()
 	}
 }
 
@@ -133,6 +139,8 @@ func (p *helloPort) close() {
 		_ = p.socket.Close() // the socket is discarded either way
 	}
 	p.socket = nil
+	p.testing = false
+	p.loss.IgnoreGaps()
 }
 
 // pollAll runs the LAN reachability test on each interface where it is due or nearly due, and
@@ -142,14 +150,20 @@ func (h *helloRunner) pollAll() time.Duration {
 	defer h.mu.Unlock()
 	now := h.watcher.now()
 	next := now.Add(time.Hour)
+	testInterval := h.testInterval()
 	for _, p := range h.ports {
 		if p.Gen == 0 {
 			continue
 		}
-		if now >= p.dueAt.Add(-hello.MaxEarlySend) {
+		switch {
+		case now >= p.dueAt.Add(-hello.MaxEarlySend):
 			p.dueAt = h.pollPort(p, now)
+			p.scheduleMeter(now, testInterval)
+		case now >= p.lossDueAt:
+			p.pollMeter(now)
+			p.scheduleMeter(now, testInterval)
 		}
-		next = min(next, p.dueAt)
+		next = min(next, p.dueAt, p.lossDueAt)
 	}
 	return next.Sub(now)
 }
@@ -168,12 +182,11 @@ func (h *helloRunner) pollPort(p *helloPort, now election.Instant) (next electio
 		}
 		p.socket = socket
 	}
-	flooded, err := p.socket.Poll(func(ago time.Duration, msg hello.Hello) { p.Receive(now.Add(-ago), msg) })
-	if flooded {
-		p.RecordOverflow(now)
-	}
+	err := p.readFrames(now)
+	_, p.testing = p.loss.Step(now)
 	action := p.Step(now)
 	if action.Say != nil {
+		action.Say.Extension = p.loss.NextFrame(now)
 		err = errors.Join(err, p.socket.Broadcast(*action.Say))
 	}
 	if err != nil { // the interface is down or gone; if that lasts, the kernel notifies the agent
@@ -187,6 +200,24 @@ func (h *helloRunner) pollPort(p *helloPort, now election.Instant) (next electio
 		h.probes.Go(func() { h.probeNeighbours(h.ctx, link) })
 	}
 	return action.Next
+}
+
+// readFrames passes the frames that have arrived to the LANMonitor and the loss meter.
+func (p *helloPort) readFrames(now election.Instant) error {
+	count := 0
+	flooded, err := p.socket.Poll(func(ago time.Duration, msg hello.Hello) {
+		count++
+		p.Receive(now.Add(-ago), msg)
+		p.loss.Receive(now.Add(-ago), msg.Extension)
+		if count >= minSocketCapacity {
+			p.loss.IgnoreGaps()
+		}
+	})
+	if flooded {
+		p.RecordOverflow(now)
+		p.loss.IgnoreGaps()
+	}
+	return err
 }
 
 // probeNeighbours probes known hosts on the LAN without changing their ARP caches. A reply proves

@@ -107,6 +107,7 @@ func (h *helloRunner) probeVIPs(
 			failures[target] = prevFailures[target] + 1
 			if isNew {
 				freeSlots--
+				h.suspectLoss(target)
 			}
 		}
 	}
@@ -207,13 +208,15 @@ func helloTagsByNode(st nodestatus.Status) map[string]hello.ShortID {
 	return out
 }
 
-// AnnotateStatus adds to each group in st the nodes whose probes of its VIPs go unanswered.
+// AnnotateStatus adds to each group in st the nodes whose probes of its VIPs go unanswered. It also
+// adds the interfaces that lose packets.
 func (w *Watcher) AnnotateStatus(st *nodestatus.Status) {
 	h := w.hellos.Load()
 	if h == nil {
 		return
 	}
 	tags := helloTagsByNode(*st)
+	st.LANLoss = h.lossyInterfaces(tags)
 	fromHellos := h.unansweredBy(tags[st.Node])
 	fromReports := w.vipInbox.reporters(w.now())
 	if len(fromHellos)+len(fromReports) == 0 {
