@@ -186,7 +186,11 @@ func (c *Client) call(ctx context.Context, to Peer, path string, timeout time.Du
 	resp, err := c.http.Do(r)
 	if err != nil {
 		err = c.callError(err, to.Address)
-		c.link.dialResults.record(to.Address, err, false)
+		// Other errors, such as a timeout, do not show whether the peer's host has replied. Link.dial
+		// knows that, and records its own result even if it outlasts this call.
+		if ReasonOf(err) != 0 {
+			c.link.dialResults.record(to.Address, err, false)
+		}
 		return fmt.Errorf("call %s of node %s: %w", path, to.Address, err)
 	}
 	defer resp.Body.Close()
