@@ -9,7 +9,6 @@ import (
 	"syscall"
 
 	"github.com/quorate/quorate/election/peerlink"
-	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/nodestatus"
 )
 
@@ -18,6 +17,12 @@ import (
 func (m *Member) linkStatuses() []nodestatus.LinkStatus {
 	dialResults := m.link.DialResults()
 	others := m.peerAddresses()
+	if !m.raft.State().Formed() {
+		// Until a restarted node has a quorum, only Raft knows the registered addresses.
+		for _, server := range m.raft.Stats().Members {
+			others = append(others, server.Address)
+		}
+	}
 	slices.SortFunc(others, netip.AddrPort.Compare)
 	var out []nodestatus.LinkStatus
 	for _, addr := range slices.Compact(others) {
@@ -28,11 +33,15 @@ func (m *Member) linkStatuses() []nodestatus.LinkStatus {
 	return out
 }
 
-// replacementInstance returns the ID of a gossip member that runs at address but is not the
-// instance id. It returns "" if there is none.
-func (m *Member) replacementInstance(address string, id fsm.InstanceID) string {
+// replacementInstance returns the ID of a gossip member that runs at address with a new data_dir, or
+// "" if there is none. A member that has moved there, or a removed one that lingers in gossip, does
+// not count.
+func (m *Member) replacementInstance(address string) string {
+	st := m.raft.State()
 	for _, peer := range m.gossip.Members() {
-		if peer.Address.String() == address && peer.Instance != id {
+		_, isMember := st.Nodes[peer.Instance]
+		_, wasMember := st.Retired[peer.Instance]
+		if peer.Address.String() == address && !isMember && !wasMember {
 			return peer.Instance.String()
 		}
 	}
@@ -54,6 +63,7 @@ func newLinkStatus(addr netip.AddrPort, err error) nodestatus.LinkStatus {
 	case errors.Is(err, syscall.ECONNREFUSED):
 		l.State = nodestatus.LinkClosed
 	case errors.Is(err, context.DeadlineExceeded) && !errors.As(err, &network):
+		// The host accepted the connection, and the handshake timed out.
 		l.State = nodestatus.LinkHung
 	default:
 		l.State = nodestatus.LinkNoReply

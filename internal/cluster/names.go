@@ -5,17 +5,22 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/quorate/quorate/election/gossip"
 	"github.com/quorate/quorate/fsm"
 )
 
-// An instanceClash records that two hosts were seen with the same instance ID, which indicates a
-// copied data_dir. Gossip reports a clash every minute for as long as it lasts.
-type instanceClash struct {
-	one, other gossip.Member
-	at         time.Time
+// logClash logs that two nodes have the same name or the same instance ID.
+func (m *Member) logClash(kind gossip.ChangeKind, one, other fsm.Node) {
+	m.log.Error("two nodes have the same identity: one of them is misconfigured or cloned",
+		"kind", kind.String(),
+		"name", one.Name, "instance", one.ID.Short(), "address", one.Address,
+		"other", other.Name, "other_instance", other.ID.Short(), "other_address", other.Address)
+}
+
+// gossipNode returns the node that a gossip member claims to be.
+func gossipNode(m gossip.Member) fsm.Node {
+	return fsm.Node{ID: m.Instance, Name: m.Name, Address: m.Address, Role: m.Role}
 }
 
 // describeClashes returns a message for each pair of nodes that share a name or a data_dir. It
@@ -34,7 +39,7 @@ func (m *Member) describeClashes() (out []string) {
 			}
 		}
 	}
-	if c := m.lastInstanceClash.Load(); c != nil && time.Since(c.at) < 2*time.Minute {
+	for _, c := range m.locator.current().clones {
 		out = append(out, fmt.Sprintf("the hosts at %s and %s use copies of the same data_dir: "+
 			"stop one of them, and empty its data_dir",
 			c.one.Address, c.other.Address))

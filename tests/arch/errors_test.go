@@ -27,7 +27,7 @@ var loggedErrors = map[string]string{
 		"reload failed: cannot apply the configuration file; keeping the active configuration": "a problem until the file is read again",
 	"internal/host/otherclusters.go: " +
 		"p": "OtherClusters.Problems",
-	"internal/cluster/adapters.go: " +
+	"internal/cluster/names.go: " +
 		"two nodes have the same identity: one of them is misconfigured or cloned": "Member.describeClashes",
 	"internal/cluster/supersede.go: " +
 		"this node's cluster was superseded, but the record of the other cluster is unreadable": "the state superseded",
