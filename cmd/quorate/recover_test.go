@@ -18,6 +18,7 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/election/raftnode"
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
@@ -215,6 +216,44 @@ func TestRecoverRefusesListeningNode(t *testing.T) {
 	if code != exitFailed || !strings.Contains(stderr, "so node n2 is not lost") {
 		t.Errorf("recover while n2 is listening: exit %d, stderr %q; want exit 1 and \"so node n2 is not lost\"",
 			code, stderr)
+	}
+}
+
+// TestRecoverRefusesCopyOfRunningNode gives n1 a new address while its old one is still in use.
+func TestRecoverRefusesCopyOfRunningNode(t *testing.T) {
+	file, _ := lostNode(t, fsm.Node{ID: fsm.InstanceID{2}, Name: "n2", Address: refusingAddress(t), Role: fsm.Member})
+	old := must.Get(config.Load(file))(t).Address.String()
+	original := must.Get(net.Listen("tcp", old))(t)
+	defer original.Close()
+	text := strings.ReplaceAll(string(must.Get(os.ReadFile(file))(t)), old, refusingAddress(t).String())
+	must.Do(t, os.WriteFile(file, []byte(text), 0o600))
+
+	code, _, stderr := quorate(t, "recover", "--config", file, "--yes", "n2")
+	if want := "old address " + old + " accepts connections"; code != exitFailed || !strings.Contains(stderr, want) {
+		t.Errorf("recover while the original listens: exit %d, stderr %q; want exit 1 and %q", code, stderr, want)
+	}
+
+	original.Close()
+	code, stdout, stderr := quorate(t, "recover", "--config", file, "--yes", "n2")
+	if want := "n1 has moved from " + old; code != exitOK || !strings.Contains(stdout, want) {
+		t.Errorf("recover without the original: exit %d, output %q; want exit 0 and %q", code, stdout+stderr, want)
+	}
+}
+
+// TestRecoverAfterMoveAllowsSharedWitness checks that a shared witness is the only node that may
+// keep running when a moved cluster is recovered.
+func TestRecoverAfterMoveAllowsSharedWitness(t *testing.T) {
+	l := must.Get(net.Listen("tcp", "127.0.0.1:0"))(t)
+	defer l.Close()
+	running := []fsm.Node{{Name: "witness", Address: netip.MustParseAddrPort(l.Addr().String()), Role: fsm.Witness}}
+	registered := fsm.Node{Address: refusingAddress(t)}
+	cfg := &config.Config{Address: refusingAddress(t)}
+	if err := checkOldClusterDown(t.Context(), cfg, registered, running); err == nil {
+		t.Error("checkOldClusterDown() with a running witness node = nil, want an error")
+	}
+	cfg.Witness.Addr = running[0].Address
+	if err := checkOldClusterDown(t.Context(), cfg, registered, running); err != nil {
+		t.Errorf("checkOldClusterDown() with a running shared witness = %v, want nil", err)
 	}
 }
 
