@@ -1,6 +1,7 @@
 package readme
 
 import (
+	"fmt"
 	"os/exec"
 	"regexp"
 	"testing"
@@ -172,5 +173,26 @@ func TestDisasterRecovery(t *testing.T) {
 		promise{step: waitOnN1, owners: allHosts},
 		promise{step: "n1# quorate apply /var/backups/vips.yaml", owners: allHosts})
 	s.waitStatus(t, "both groups are back", hasGroups(2))
+	s.waitHealthy(t, 3)
+}
+
+// TestMoveCluster gives all hosts new addresses, and resumes the cluster.
+func TestMoveCluster(t *testing.T) {
+	s := newSite(t, 3)
+	s.formCluster(t)
+	s.run(t, "n1", addSecondGroup)
+	s.waitStatus(t, "the second group is added", hasGroups(2))
+	s.run(t, "all", "systemctl stop quorate")
+	for i, name := range allHosts {
+		s.ban(name, "the change of its address")
+		s.run(t, name, fmt.Sprintf("ip -4 address flush dev eth0 && ip address add 10.0.0.%d/24 dev eth0", 11+i))
+	}
+	s.run(t, "all", `sed -i -E 's/10\.0\.0\.([123])\b/10.0.0.1\1/g' `+configFile)
+	s.follow(t, "nodes.md", "Move a cluster to new IP addresses",
+		promise{step: "n1# systemctl start quorate", unbans: "n1", owners: onlyN1},
+		promise{step: "n2# rm -r /var/lib/quorate && systemctl start quorate", unbans: "n2"},
+		promise{step: "n3# rm -r /var/lib/quorate && systemctl start quorate", unbans: "n3"},
+		promise{step: waitOnN1, owners: allHosts})
+	s.waitStatus(t, "both groups are kept", hasGroups(2))
 	s.waitHealthy(t, 3)
 }
