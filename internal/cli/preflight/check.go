@@ -21,6 +21,7 @@ import (
 	"github.com/quorate/quorate/internal/doctor/collect"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/internal/host"
+	"github.com/quorate/quorate/internal/initsys"
 	"github.com/quorate/quorate/internal/keepalived/running"
 	"github.com/quorate/quorate/vipctl/fence"
 )
@@ -160,9 +161,7 @@ func (r *Report) excludeKeepalivedVIPs(cfg *config.Config, links []config.Link) 
 			if addr := a.Prefix.Addr(); slices.Contains(keepalivedAddrs, addr) && serves(l, addr) {
 				held = append(held, addr)
 				r.warnf(kindKeepalived, "keepalived holds %s on %s, so quorate cannot start on this host yet. "+
-					"To switch it over (docs/migrate.md), run: "+
-					"systemctl disable --now keepalived && systemctl enable --now quorate",
-					a.Prefix, l.Name)
+					"To switch it over (docs/migrate.md), %s", a.Prefix, l.Name, initsys.ReplaceKeepalived())
 			}
 		}
 	}

@@ -3,6 +3,7 @@ package render
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/quorate/quorate/internal/doctor"
@@ -26,10 +27,9 @@ func WriteDoctor(p *termui.Page, r doctor.Report) {
 			"the network between the nodes", "")) + "\n")
 	}
 	var passed []string
-	for _, f := range mergeDoctorFindings(r.Findings) {
-		if f.AliasOf != "" {
-			continue
-		}
+	all := slices.DeleteFunc(slices.Clone(r.Findings), func(f doctor.Finding) bool { return f.AliasOf != "" })
+	shown := slices.DeleteFunc(slices.Clone(all), r.IsExplained)
+	for _, f := range mergeDoctorFindings(shown) {
 		if f.Severity == doctor.OK {
 			passed = append(passed, doctorFindingLine(f))
 			continue
@@ -42,6 +42,10 @@ func WriteDoctor(p *termui.Page, r doctor.Report) {
 				p.HangingLine("    ", "  %s: %s", part.name, part.text)
 			}
 		}
+	}
+	if hidden := len(all) - len(shown); hidden > 0 {
+		p.WriteString("\n")
+		p.Line("these findings explain %d more, which --json lists", hidden)
 	}
 	if len(passed) > 0 {
 		p.WriteString("\n" + p.Render(termui.Good, "passed:") + "\n")
@@ -64,10 +68,13 @@ func WriteDoctor(p *termui.Page, r doctor.Report) {
 // all of those nodes.
 func mergeDoctorFindings(all []doctor.Finding) []doctor.Finding {
 	var out []doctor.Finding
-	indexByFinding := map[doctor.Finding]int{}
+	type paragraph struct {
+		severity                       doctor.Severity
+		id, to, iface, message, advice string
+	}
+	indexByFinding := map[paragraph]int{}
 	for _, f := range all {
-		key := f
-		key.Node = ""
+		key := paragraph{f.Severity, f.ID, f.To, f.Interface, f.Message, f.Advice}
 		i, known := indexByFinding[key]
 		if !known || f.Node == "" || f.To != "" {
 			indexByFinding[key] = len(out)

@@ -23,8 +23,8 @@ func lanLossFindings(s nodestatus.Status) (out findingList) {
 			l.Interface, 100*max(l.LossOut, l.LossIn), direction, humanize.JoinTruncated(l.Peers)))
 	}
 	if len(lossy) > 0 {
-		out.add("lan-loss", Warning, catalog["lan-loss"].advice, "node %s has packet loss on the VIPs' LAN: %s",
-			s.Node, humanize.JoinTruncated(lossy))
+		out.addAbout(s.Node, "lan-loss", Warning, catalog["lan-loss"].advice,
+			"node %s has packet loss on the VIPs' LAN: %s", s.Node, humanize.JoinTruncated(lossy))
 	}
 	return out
 }

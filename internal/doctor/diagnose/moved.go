@@ -17,13 +17,10 @@ func addressesChangedFinding(s nodestatus.Status) Finding {
 	moves := slicesx.Map(s.MovedVoters, func(v nodestatus.MovedVoter) string {
 		return fmt.Sprintf("%s at %s (now %s)", v.Name, v.OldAddress, v.Address)
 	})
-	return newFinding("addresses-changed", Outage,
+	f := newFinding("addresses-changed", Outage,
 		"no quorum: nodes have new addresses, and the cluster still expects "+humanize.Join(moves),
 		"if the hosts have moved, resume the cluster with `quorate recover` as described in docs/"+movedClusterTopic+
 			"; if they are copies of hosts that still run, stop quorate on the copies")
-}
-
-// oldAddresses returns the addresses that s.MovedVoters have left.
-func oldAddresses(s nodestatus.Status) []string {
-	return slicesx.Map(s.MovedVoters, func(v nodestatus.MovedVoter) string { return v.OldAddress })
+	f.peers = slicesx.Map(s.MovedVoters, func(v nodestatus.MovedVoter) string { return v.Name })
+	return f
 }

@@ -56,9 +56,9 @@ func (e *evaluator) addPassedChecks() {
 // describes. A result for one node says nothing about another.
 func (e *evaluator) supersedes(fromStatus Finding) bool {
 	return e.ranEverywhere(fromStatus.ID) || slices.ContainsFunc(e.findings, func(f Finding) bool {
-		if fromStatus.loc.node == "" && f.Grade > Healthy {
+		if fromStatus.Node == "" && f.Grade > Healthy {
 			return f.ID == fromStatus.ID
 		}
-		return f.ID == fromStatus.ID && f.loc.node == cmp.Or(fromStatus.loc.node, e.in.Node)
+		return f.ID == fromStatus.ID && f.Node == cmp.Or(fromStatus.Node, e.in.Node)
 	})
 }

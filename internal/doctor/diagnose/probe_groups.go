@@ -18,7 +18,7 @@ func (e *evaluator) groupsWith(match func(Finding) bool) map[string]bool {
 	out := map[string]bool{}
 	for _, f := range e.findings {
 		if match(f) {
-			for _, name := range f.groups {
+			for _, name := range f.Groups {
 				out[name] = true
 			}
 		}
@@ -65,7 +65,7 @@ func (e *evaluator) candidates(st nodestatus.Status) (out []candidate) {
 		}
 		c := candidate{name: m.Name}
 		c.broken = m.UnableReason != "" || slices.ContainsFunc(e.findings, func(f Finding) bool {
-			return f.Grade >= Broken && (f.loc.node == m.Name || f.loc.to == m.Name)
+			return f.Grade >= Broken && (f.Node == m.Name || f.To == m.Name)
 		})
 		if f := e.byID[m.Instance]; f != nil && f.Standby != nil {
 			if f.Standby.Revision == st.Revision && len(f.Standby.Groups) == len(st.VIPs) {
@@ -115,7 +115,7 @@ func (e *evaluator) checkStandbys(st nodestatus.Status) {
 		f := newFinding("standby", Broken, "no healthy node can take over "+humanize.JoinTruncated(failing)+
 			": a health check, a tracked interface or the LAN fails on every standby",
 			"run `quorate explain "+failing[0]+"`, and `quorate status` on the standby nodes")
-		f.groups = failing
+		f.Groups = failing
 		e.findings = append(e.findings, e.adjustForMigration(st, f))
 	}
 	if st.Leader == "" || FaultTolerance(st.Members) < 1 {

@@ -54,10 +54,10 @@ func (e hostEvaluator) checkHost() {
 	e.checkRoutes()
 	e.checkBGPSessions()
 	h := e.Host
-	for _, p := range e.Problems {
+	for _, p := range probedProblems(e.Facts) {
 		// Skip the coordinating node, whose problems are already reported from its status.
 		if e.in.Status == nil || e.Name != e.in.Node {
-			e.addHostFinding(Warning, "problem", "%s", p)
+			e.findings = append(e.findings, problemFinding(e.Name, p))
 		}
 	}
 	if len(h.MissingCaps) > 0 {

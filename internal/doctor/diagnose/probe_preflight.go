@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/internal/nodestatus"
 )
 
 // preflightGrades maps the severities in a doctor.Preflight to grades.
@@ -14,7 +15,7 @@ func (e hostEvaluator) checkPreflight() {
 	e.expectChecks("config")
 	if e.Preflight == nil {
 		if !hasSkipped(e.Facts, "config") {
-			e.addAdvisedFinding(Note, "unknown", location{node: e.Name},
+			e.addAdvisedFinding(Note, "unknown", nodestatus.Subject{Node: e.Name},
 				"config, standby: version "+e.Version+" does not run these tests",
 				"run `quorate check` and `quorate status` on that node, or upgrade it")
 		}
@@ -23,7 +24,7 @@ func (e hostEvaluator) checkPreflight() {
 	// The status may have reported these conditions already.
 	known := map[string]bool{}
 	for _, f := range e.findings {
-		if cmp.Or(f.loc.node, e.in.Node) == e.Name && (f.ID == "not-applied" || f.ID == "address-gone") {
+		if cmp.Or(f.Node, e.in.Node) == e.Name && (f.ID == "not-applied" || f.ID == "address-gone") {
 			known[f.ID] = true
 		}
 	}
@@ -44,5 +45,5 @@ func (e *evaluator) addPreflightFinding(node string, found doctor.Finding) {
 	}
 	grade := cmp.Or(preflightGrades[found.Severity], Warning)
 	advice := cmp.Or(found.Advice, catalog[found.ID].advice, catalog[found.ID].fix)
-	e.addAdvisedFinding(grade, found.ID, location{node: node}, found.Message, advice)
+	e.addAdvisedFinding(grade, found.ID, nodestatus.Subject{Node: node}, found.Message, advice)
 }

@@ -4,7 +4,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/quorate/quorate/internal/doctor"
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 // Releases up to format version 7 describe their problems only in sentences. During an upgrade, this
@@ -47,4 +49,12 @@ func releasedReport(node string, r nodestatus.ReportedFinding) nodestatus.Report
 		r.Node = node
 	}
 	return r
+}
+
+// probedProblems returns the problems in a node's reply to doctor. Those of a release have no codes.
+func probedProblems(f *doctor.Facts) []nodestatus.Problem {
+	if len(f.ProblemDetails) > 0 {
+		return f.ProblemDetails
+	}
+	return slicesx.Map(f.Problems, func(message string) nodestatus.Problem { return nodestatus.Problem{Message: message} })
 }
