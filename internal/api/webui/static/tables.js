@@ -32,13 +32,13 @@ export function findings(all) {
 }
 
 // answered reports whether any node serves a group, as far as this node knows.
-export const answered = (v) => v.open || v.presumed_open || v.state === 'active';
+export const answered = (v) => v.open || v.unknown || v.state === 'active';
 
 // condition returns the label that a group gets unless it is known to be healthy, with the style of
 // the label and of the row.
 function condition(v) {
   if (!answered(v)) return { label: 'VIP down', style: 'bad', row: 'dark' };
-  if (v.presumed_open) return { label: 'state unknown', style: 'soft', row: 'unknown' };
+  if (v.unknown) return { label: 'state unknown', style: 'soft', row: 'unknown' };
   if (v.owner_failing) return { label: 'unhealthy', style: 'bad', row: 'dark' };
   return undefined;
 }
