@@ -203,11 +203,11 @@ func (e *evaluator) checkSharedLAN(from, to *doctor.Facts, out, in doctor.Interf
 	require := func(id, format string, passed bool, args ...any) {
 		e.countCheck(id)
 		if !passed {
-			e.addFinding(Broken, id, nodestatus.Subject{from.Name, to.Name, in.Name}, format, args...)
+			e.addFinding(Broken, id, nodestatus.Subject{Node: from.Name, To: to.Name, Interface: in.Name}, format, args...)
 		}
 	}
 	if from.Instance < to.Instance && out.MTU != in.MTU {
-		e.addFinding(Warning, "mtu-differs", nodestatus.Subject{from.Name, to.Name, in.Name},
+		e.addFinding(Warning, "mtu-differs", nodestatus.Subject{Node: from.Name, To: to.Name, Interface: in.Name},
 			"%s on %s has MTU %d, but %s on %s has MTU %d", out.Name, from.Name, out.MTU, in.Name, to.Name, in.MTU)
 	}
 	require("lan", "broadcasts from %s do not reach %s", arrived(doctor.Broadcast), from.Name, to.Name)
@@ -258,7 +258,7 @@ func (e *evaluator) checkNeighborUpdates(from, to *doctor.Facts, in doctor.Inter
 			if !update.IPv6 && in.Sysctls["drop_gratuitous_arp"] == 1 {
 				because = ": drop_gratuitous_arp is 1 on that node"
 			}
-			e.addFinding(Broken, id, nodestatus.Subject{from.Name, to.Name, in.Name},
+			e.addFinding(Broken, id, nodestatus.Subject{Node: from.Name, To: to.Name, Interface: in.Name},
 				"%s from %s does not update the neighbour entry on %s%s", what, from.Name, to.Name, because)
 		}
 	}
