@@ -113,8 +113,8 @@ func (e manualExample) runRouters(t *testing.T) {
 	wantHealthy(t, e.parse(t, 1).Document, statuses)
 }
 
-// runCluster runs the example on all of its peers. It must be called in a bubble.
-func (e manualExample) runCluster(t *testing.T) {
+// startCluster starts the example on all of its peers. It must be called in a bubble.
+func (e manualExample) startCluster(t *testing.T) *testCluster {
 	cfg := e.parse(t, 1)
 	c := newCluster(t, len(cfg.Peers), 1)
 	c.lease = cfg.Lease
@@ -139,7 +139,12 @@ func (e manualExample) runCluster(t *testing.T) {
 		healthyServices{h.proc, cfg.Document}.start()
 	}
 	c.run(observationPeriod)
+	return c
+}
 
+// runCluster requires the example to be healthy on all of its peers. It must be called in a bubble.
+func (e manualExample) runCluster(t *testing.T) {
+	c := e.startCluster(t)
 	var statuses []nodestatus.Status
 	for _, h := range c.hosts {
 		s := h.status()
@@ -149,7 +154,7 @@ func (e manualExample) runCluster(t *testing.T) {
 		}
 		statuses = append(statuses, s)
 	}
-	wantHealthy(t, cfg.Document, statuses)
+	wantHealthy(t, e.parse(t, 1).Document, statuses)
 	c.killAll()
 }
 

@@ -118,6 +118,10 @@ func TestRejoinKeepsDrain(t *testing.T) {
 		if others[0].hasMember(h.instance()) {
 			c.fail("%s has joined before the test could restart the other hosts", h.name())
 		}
+		if s := others[0].status(); !slices.Equal(s.AwaitedSuccessors, []string{h.name()}) || s.ConfiguredNodes != 3 {
+			c.fail("after the removal, the status awaits %q of %d configured nodes, want %s of 3",
+				s.AwaitedSuccessors, s.ConfiguredNodes, h.name())
+		}
 		for _, o := range others {
 			o.proc.kill(true)
 			o.start()

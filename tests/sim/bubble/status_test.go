@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
 )
 
@@ -61,6 +62,33 @@ func TestVerdictOfSingleHostWithWitness(t *testing.T) {
 			c.fail("the status shows %d voters, want 2: the host and the witness", voters)
 		}
 		c.hosts[0].wantVerdict(diagnose.Healthy)
+		c.killAll()
+	})
+}
+
+// TestFailingOwnerComesFirst fails a health check on every node. Each node must lead with the
+// failure on the owner.
+func TestFailingOwnerComesFirst(t *testing.T) {
+	example := manualExample{name: "quorate.yaml", text: `
+cluster: prod
+peers: [10.0.0.1:7950, 10.0.0.2:7950, 10.0.0.3:7950]
+key_file: /etc/quorate/cluster.key
+checks: {svc: {file: /run/ready}}
+vips: {web: {addresses: [10.0.0.200/24], checks: [svc]}}
+`}
+	synctest.Test(t, func(t *testing.T) {
+		c := example.startCluster(t)
+		for _, h := range c.hosts {
+			h.proc.member.Agent().Post(core.CheckResult{Check: "svc", Reason: "missing"})
+		}
+		c.run(observationPeriod)
+		for _, h := range c.hosts {
+			h.wantVerdict(diagnose.Warning)
+			s := h.status()
+			if f := diagnose.Findings(s)[0]; f.Code != "owner-failing" || f.Node != s.VIPs[0].Owner {
+				c.fail("the first finding on %s is %+v, want owner-failing on %s", h.name(), f, s.VIPs[0].Owner)
+			}
+		}
 		c.killAll()
 	})
 }
