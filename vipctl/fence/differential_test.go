@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"net/netip"
 	"reflect"
 	"testing"
 
@@ -15,13 +14,14 @@ import (
 	"github.com/quorate/quorate/vipctl/internal/netfilter"
 )
 
-// TestSameBehaviorAsRelease runs the current programs and those of release 9e9ceb67 on the same
+// lastRelease names the newest object file in testdata.
+const lastRelease = "f0b6f2b9"
+
+// TestSameBehaviorAsRelease runs the current programs and those of the last release on the same
 // generated frames and map contents. They must return the same verdicts, and change frames and maps
-// in the same way, as long as no frame has netfilter.OwnMark and every interface is in one of the
-// two lists. TestOnlyStricterThanRelease covers the other cases, and withoutRelayChanges lists the
-// exceptions.
+// in the same way.
 func TestSameBehaviorAsRelease(t *testing.T) {
-	compareObjects(t, releasedObject(t, "9e9ceb67"), bpfObject, true)
+	compareObjects(t, releasedObject(t, lastRelease), bpfObject)
 }
 
 // TestOnlyStricterThanRelease checks what netfilter.OwnMark and an interface in neither list may
@@ -85,17 +85,14 @@ func TestSameMapsAsRelease(t *testing.T) {
 		spec := parseObject(t, object)
 		maps := map[string]string{}
 		for _, name := range mapNames {
-			if name == mapNames[permanentMap] || name == mapNames[internalMap] {
-				continue // added since; a release ignores the maps that it does not know
-			}
 			m := spec.Maps[name.source]
 			maps[name.source] = fmt.Sprintf("%v, key %d, value %d, entries %d, flags %d",
 				m.Type, m.KeySize, m.ValueSize, m.MaxEntries, m.Flags)
 		}
 		return maps
 	}
-	if diff := cmp.Diff(describe(releasedObject(t, "9e9ceb67")), describe(bpfObject)); diff != "" {
-		t.Errorf("the maps differ from those of release 9e9ceb67 (-want +got):\n%s", diff)
+	if diff := cmp.Diff(describe(releasedObject(t, lastRelease)), describe(bpfObject)); diff != "" {
+		t.Errorf("the maps differ from those of release %s (-want +got):\n%s", lastRelease, diff)
 	}
 }
 
@@ -103,9 +100,8 @@ func TestSameMapsAsRelease(t *testing.T) {
 // the earlier ones made.
 const framesPerScenario = 40
 
-// compareObjects fails the test if the programs of two object files behave differently. For
-// likeRelease, see generator.
-func compareObjects(t *testing.T, wantObject, gotObject []byte, likeRelease bool) {
+// compareObjects fails the test if the programs of two object files behave differently.
+func compareObjects(t *testing.T, wantObject, gotObject []byte) {
 	t.Helper()
 	h := newSandboxHost(t)
 	scenarios := tier.Size(150, 2000)
@@ -119,7 +115,6 @@ func compareObjects(t *testing.T, wantObject, gotObject []byte, likeRelease bool
 			for range scenarios {
 				seed++
 				g := newGenerator(rand.New(rand.NewPCG(seed, 0)))
-				g.likeRelease = likeRelease
 				if err := compareScenario(want, got, g, seen); err != nil {
 					return fmt.Errorf("%v, seed %d: %w", kind, seed, err)
 				}
@@ -146,7 +141,6 @@ func compareScenario(want, got *sandbox, g *generator, seen map[string]int) erro
 	}
 	for i := range framesPerScenario {
 		in := g.input()
-		relayBefore := want.relayOf(g.vip)
 		wantResult, err := observe(want, in)
 		if err != nil {
 			return err
@@ -154,12 +148,6 @@ func compareScenario(want, got *sandbox, g *generator, seen map[string]int) erro
 		gotResult, err := observe(got, in)
 		if err != nil {
 			return err
-		}
-		if g.likeRelease {
-			gotResult = withoutRelayChanges(relayBefore, in, wantResult, gotResult)
-			if err := got.copyRelayState(want); err != nil {
-				return err
-			}
 		}
 		if !reflect.DeepEqual(wantResult, gotResult) {
 			return fmt.Errorf("the results for frame %d differ (-want +got):\n%s\ninput: %+v\nframe: %x",
@@ -170,35 +158,6 @@ func compareScenario(want, got *sandbox, g *generator, seen map[string]int) erro
 		}
 	}
 	return nil
-}
-
-// withoutRelayChanges returns current without the deliberate differences from release 9e9ceb67,
-// which are all in what the relay learns from a frame. relay is the VIP's entry before that frame.
-// The tests of package internal/host/relay check the new behavior.
-func withoutRelayChanges(relay relayEntry, in input, release, current result) result {
-	const flowUnverified, flagsOffset = 16, 10 // FLOW_UNVERIFIED, and its byte in struct flow_entry
-	for key, value := range current.Maps[flowsMap] {
-		entry := []byte(value)
-		entry[flagsOffset] &^= flowUnverified
-		current.Maps[flowsMap][key] = string(entry)
-	}
-	if in.Direction != ingress || relay == (relayEntry{}) {
-		return current
-	}
-	if relay.Until <= sandboxNow { // an expired relay still records SYN packets
-		current.Maps[flowsMap] = release.Maps[flowsMap]
-	}
-	fromOtherHost := len(in.Frame) >= 12 && relay.PeerMAC != [6]byte{} && relay.PeerMAC != [6]byte(in.Frame[6:])
-	if fromOtherHost && relay.Until > sandboxNow+uint64(KeepaliveTimeout/2) { // its keepalives are ignored
-		current.Maps[relaysMap] = release.Maps[relaysMap]
-	}
-	return current
-}
-
-// relayOf returns the entry of vip in the map relays, or the zero value.
-func (s *sandbox) relayOf(vip netip.Addr) (relay relayEntry) {
-	_ = s.maps[relaysMap].Lookup(addrKey(vip.As16()), &relay)
-	return relay
 }
 
 // copyRelayState replaces what the relay has learned by what it has learned in another sandbox.
@@ -233,7 +192,6 @@ func observe(s *sandbox, in input) (r result, err error) {
 		return r, err
 	}
 	r.Maps, err = s.dump()
-	r.Maps[internalMap] = nil // no program writes it, and a release lacks it
 	return r, err
 }
 

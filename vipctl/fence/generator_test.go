@@ -26,9 +26,6 @@ type generator struct {
 	// usualPercent is how often usually returns the usual value. A frame takes the longest paths
 	// only if nearly all of its values are usual.
 	usualPercent int
-	// likeRelease restricts the scenario to what release 9e9ceb67 assumes: every interface that is
-	// not listed as an uplink is internal, and nftables marks no frame.
-	likeRelease bool
 }
 
 const (
@@ -122,11 +119,7 @@ func (g *generator) mapEntries() []mapEntry {
 	add(90, uplinksMap, uint32(firstIfindex), uplink())
 	add(40, uplinksMap, uint32(secondIfindex), uplink())
 	for _, index := range []uint32{loopbackIndex, firstIfindex, secondIfindex, wideIfindex, hugeIfindex} {
-		if g.likeRelease {
-			add(100, internalMap, index, uint8(0)) // has no effect on an interface in uplinks
-		} else {
-			add(60, internalMap, index, pick[uint8](g, 0, proxyFlag))
-		}
+		add(60, internalMap, index, pick[uint8](g, 0, proxyFlag))
 	}
 	for _, key := range []linkKey{{firstIfindex, 0}, {firstIfindex, 0x807}, {secondIfindex, 0}} {
 		timeout := time.Duration(helloTimeout)
@@ -179,7 +172,7 @@ func (g *generator) input() input {
 		Hash:           g.hash(),
 	}
 	in.Priority = pick[uint32](g, 0, 6, 0x8001_0010)
-	if !g.likeRelease && g.chance(50) {
+	if g.chance(50) {
 		in.Priority |= netfilter.OwnMark
 	}
 	if g.chance(8) {

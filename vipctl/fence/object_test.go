@@ -76,7 +76,7 @@ func TestObjectIsReproducible(t *testing.T) {
 	}
 	t.Logf("fence.bpf.o was built by another compiler, so comparing behavior instead of bytes; here:\n%s", stamp)
 	checkInstructionSet(t, rebuilt)
-	compareObjects(t, bpfObject, rebuilt, false)
+	compareObjects(t, bpfObject, rebuilt)
 }
 
 // TestInstructionSet checks that the programs use only instructions that Linux 5.8 has.

@@ -88,6 +88,8 @@ func TestOtherVersions(t *testing.T) {
 		"downgrade to 004fe3d9": {bpfObject, releasedObject(t, "004fe3d9")},
 		"upgrade from 9e9ceb67": {releasedObject(t, "9e9ceb67"), bpfObject},
 		"downgrade to 9e9ceb67": {bpfObject, releasedObject(t, "9e9ceb67")},
+		"upgrade from f0b6f2b9": {releasedObject(t, "f0b6f2b9"), bpfObject},
+		"downgrade to f0b6f2b9": {bpfObject, releasedObject(t, "f0b6f2b9")},
 	} {
 		t.Run(name, func(t *testing.T) { // not parallel: withObject replaces a package variable
 			holder, client := newHostPair(t)

@@ -26,7 +26,9 @@ type release struct {
 	level  uint8 // the cluster format version that its nodes reach
 }
 
-var releases = []release{{"8e083f1", 0}, {"add7414", 1}, {"1c6c6ae", 4}, {"52ef589", 5}, {"004fe3d9", 6}, {"9e9ceb67", 7}}
+var releases = []release{
+	{"8e083f1", 0}, {"add7414", 1}, {"1c6c6ae", 4}, {"52ef589", 5}, {"004fe3d9", 6}, {"9e9ceb67", 7}, {"f0b6f2b9", 8},
+}
 
 // releaseBuilds maps each commit to a function that builds it once.
 var releaseBuilds sync.Map
@@ -150,8 +152,8 @@ func upgrade(t *testing.T, r release) {
 	waitHealthy(t, c)
 }
 
-// TestUpgradeKeepsHooks upgrades a cluster of the last release without before_active. Its hooks must
-// run on nodes of both versions, and before_active must be refused until every node is upgraded.
+// TestUpgradeKeepsHooks upgrades a cluster of 9e9ceb67, which lacks before_active. Its hooks must run
+// on nodes of both versions, and before_active must be refused until every node is upgraded.
 func TestUpgradeKeepsHooks(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
