@@ -116,18 +116,24 @@ func (s section) checkRefs(key string, names []string, indexes map[string]int, n
 	}
 }
 
-// CheckNodes returns an error for the first node that d refers to but that is not in the cluster.
-// Apply does not call it, because a configuration remains valid after one of its nodes is removed.
+// CheckNodes returns an error for the first node that d refers to but that is neither in the cluster
+// nor named by the active configuration. That configuration can name a node that has yet to join,
+// as during a migration from keepalived. Apply does not call CheckNodes, because a configuration
+// remains valid after one of its nodes is removed.
 func (s *State) CheckNodes(d Document) error {
-	known := map[string]bool{}
+	members := map[string]bool{}
 	for _, n := range s.Nodes {
-		known[n.Name] = true
+		members[n.Name] = true
+	}
+	active := map[string]uint8{}
+	for _, g := range s.Document.Groups {
+		maps.Copy(active, g.Priority)
 	}
 	for _, g := range d.Groups {
 		for _, name := range slices.Sorted(maps.Keys(g.Priority)) {
-			if !known[name] {
+			if _, named := active[name]; !named && !members[name] {
 				return fmt.Errorf("%w: group %q: priority is set for unknown node %q; the cluster's nodes are %s",
-					ErrBadDocument, g.Name, name, strings.Join(slices.Sorted(maps.Keys(known)), ", "))
+					ErrBadDocument, g.Name, name, strings.Join(slices.Sorted(maps.Keys(members)), ", "))
 			}
 		}
 	}

@@ -317,6 +317,12 @@ func TestCheckNodes(t *testing.T) {
 		t.Fatalf("CheckNodes() with a priority for n9 = %v, want ErrBadDocument that names n9 and lists the cluster's nodes",
 			err)
 	}
+
+	early := db
+	early.Priority = map[string]uint8{"n9": 0}
+	if err := formed(t, early).CheckNodes(d); err != nil {
+		t.Errorf("CheckNodes() with a priority for n9, which the active configuration names too = %v, want nil", err)
+	}
 }
 
 func TestHeads(t *testing.T) {

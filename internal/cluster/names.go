@@ -80,8 +80,8 @@ func describeUnknownNames(st *fsm.State, speaksFor []string) (out []string) {
 				text = fmt.Sprintf("%s: `priority` has %s: 0, but no node has this name, so the host that it should "+
 					"exclude may get the group", g.Name, name)
 			}
-			out = append(out, fmt.Sprintf("%s. The nodes are named %s: correct the file, and run `quorate apply`",
-				text, strings.Join(names, ", ")))
+			out = append(out, fmt.Sprintf("%s. The nodes are named %s. Unless that node will join later, "+
+				"correct the file, and run `quorate apply`", text, strings.Join(names, ", ")))
 		}
 	}
 	return out

@@ -16,7 +16,8 @@ func TestUnknownNames(t *testing.T) {
 			{Name: "db", Priority: map[string]uint8{"lb2": 0, "n3": 0, "lb2.example.com": 120}},
 		}},
 	}
-	const called = ". The nodes are named lb2.example.com, n1: correct the file, and run `quorate apply`"
+	const called = ". The nodes are named lb2.example.com, n1. Unless that node will join later, " +
+		"correct the file, and run `quorate apply`"
 	const may = ": 0, but no node has this name, so the host that it should exclude may get the group"
 	st.Document.Revision = 1
 	want := []string{
