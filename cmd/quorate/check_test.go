@@ -191,6 +191,10 @@ func TestCheckWithKeepalivedRunning(t *testing.T) {
 	}
 	must.Do(t, err)
 	expect(exitOK, "keepalived holds 10.0.0.200/24 on eth0, so", "NOTE  keepalived  n1: keepalived manages 10.0.0.200")
+	// A host that holds VIPs may be the master, which is switched last.
+	if _, stdout, stderr := quorate(t, "check", file); !strings.Contains(stdout+stderr, "leave keepalived running") {
+		t.Errorf("check printed:\n%s%s\nwant the advice to leave keepalived running", stdout, stderr)
+	}
 	in.Close()
 	if cmd.Wait() == nil {
 		t.Error("the fake keepalived exited with 0 after its stdin was closed, want a failure from read(1)")

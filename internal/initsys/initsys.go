@@ -70,11 +70,3 @@ func (s Service) Status() string {
 	}
 	return "`systemctl status " + s.unit + "`"
 }
-
-// ReplaceKeepalived returns the instruction to switch a host from keepalived to quorate.
-func ReplaceKeepalived() string {
-	if host.withoutSystemd {
-		return "stop keepalived and start the daemon"
-	}
-	return "run: systemctl disable --now keepalived && systemctl enable --now quorate"
-}

@@ -19,8 +19,6 @@ func TestPhrases(t *testing.T) {
 		{Daemon.Log, "", "`journalctl -u quorate`", "the daemon's log"},
 		{Daemon.Status, "/var/log/quorate.log", "`systemctl status quorate`", "/var/log/quorate.log"},
 		{Witness.Log, "/var/log/quorate.log", "`journalctl -u quorate-witness`", "the witness's log"},
-		{ReplaceKeepalived, "", "run: systemctl disable --now keepalived && systemctl enable --now quorate",
-			"stop keepalived and start the daemon"},
 	} {
 		host = withSystemd
 		if got := tc.phrase(); got != tc.systemd {

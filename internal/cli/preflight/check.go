@@ -21,7 +21,6 @@ import (
 	"github.com/quorate/quorate/internal/doctor/collect"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/internal/host"
-	"github.com/quorate/quorate/internal/initsys"
 	"github.com/quorate/quorate/internal/keepalived/running"
 	"github.com/quorate/quorate/vipctl/fence"
 )
@@ -163,7 +162,8 @@ func (r *Report) excludeKeepalivedVIPs(cfg *config.Config, links []config.Link) 
 			if addr := a.Prefix.Addr(); slices.Contains(keepalivedAddrs, addr) && serves(l, addr) {
 				held = append(held, addr)
 				r.warnf(kindKeepalived, "keepalived holds %s on %s, so quorate cannot start on this host yet. "+
-					"To switch it over (docs/migrate.md), %s", a.Prefix, l.Name, initsys.ReplaceKeepalived())
+					"This is expected during a migration: leave keepalived running until docs/migrate.md "+
+					"says to switch this host", a.Prefix, l.Name)
 			}
 		}
 	}
