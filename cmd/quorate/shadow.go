@@ -99,7 +99,17 @@ func runShadow(cmd *cobra.Command, file string, duration time.Duration) error {
 	if err := printResult(cmd, report, func(p *termui.Page) { renderShadowReport(p, report) }); err != nil {
 		return err
 	}
-	return writeOutput(cmd.ErrOrStderr(), shadowNextSteps(cfg, file))
+	return writeOutput(cmd.ErrOrStderr(), shadowNextStep(cfg.Election))
+}
+
+// shadowNextStep names the part of the migration guide that follows a shadow run. It does not repeat
+// the commands, because they differ between the hosts and each needs its rollback.
+func shadowNextStep(election config.Election) string {
+	const prefix = "next, if quorate chose the owners that you want: "
+	if election == config.ElectVRRP {
+		return prefix + "follow docs/migrate.md#vrrp-only-mode\n"
+	}
+	return prefix + "continue with step 3 of docs/migrate.md\n"
 }
 
 // renderShadowReport renders the summary of `quorate shadow`, which shows what quorate would have

@@ -2,11 +2,11 @@ package interop
 
 import (
 	"bytes"
+	"encoding/json"
 	"fmt"
 	"net/netip"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -14,6 +14,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/tests/e2e/lab"
 	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
@@ -67,278 +70,300 @@ var (
 	excludedVIP = netip.MustParsePrefix("10.0.0.202/24")
 )
 
-// systemctl implements the systemctl commands of docs/migrate.md on a host without systemd.
-const systemctl = `#!/bin/sh
-start() {
-	case $1 in
-	quorate) set -- "$1" quorate run --config /etc/quorate/quorate.yaml;;
-	quorate-witness) set -- "$1" quorate witness;;
-	keepalived) set -- "$1" keepalived --vrrp --dont-fork --log-console --no-syslog --log-detail;;
-	esac
-	unit=$1; shift
-	prioritized "$@" >>"/run/$unit.log" 2>&1 </dev/null &
-	echo $! >"/run/$unit.main"
-}
-case "$1 $2" in
-"enable --now") start "$3";;
-"disable --now") kill "$(cat "/run/$3.main")"; while kill -0 "$(cat "/run/$3.main")" 2>/dev/null; do sleep 0.05; done;;
-"reload quorate") quorate check /etc/quorate/quorate.yaml && kill -HUP "$(cat /run/quorate.main)";;
-*) echo "systemctl $*: not implemented" >&2; exit 1;;
-esac
-`
+// A guideCommand is a command line of docs/migrate.md, and the host that its prompt names.
+type guideCommand struct{ host, line string }
 
-// prioritized runs a daemon with the priority of the packaged unit. With autogroups, nice ranks a
-// process only within its session, so the daemon gets its own session with that priority.
-const prioritized = `#!/bin/sh
-exec setsid sh -c '[ ! -e /proc/self/autogroup ] || echo -10 >/proc/self/autogroup; exec nice -n -10 "$@"' sh "$@"
-`
+// A step is a numbered section of the guide.
+type step struct{ commands, rollback []guideCommand }
 
-// scp copies a file to another host of the lab: scp -p FILE HOST:DIRECTORY.
-const scp = `#!/bin/sh
-exec cp -p "$2" "HOSTS/${3%%:*}${3#*:}"
-`
+// guideOwners names the hosts that hold n1's VIPs and n2's VIP after each step, as in the guide's
+// table.
+var guideOwners = map[int][2]string{1: {"n1", "n2"}, 2: {"n1", "n2"}, 3: {"n1", "n1"}, 4: {"n2", "n2"}, 5: {"n1", "n2"}}
 
-// A guideHost is a host with private copies of the directories that the guide's commands use.
-type guideHost struct {
-	*lab.Host
-	dir   string // the lab's directory, shared by all hosts
-	init  string // the PID of the host's init process
-	token string // the witness token, once it is known
-}
+const (
+	shadowStep      = 2
+	guideFile       = "/etc/quorate/quorate.yaml"
+	switchToQuorate = "systemctl disable --now keepalived && systemctl enable --now quorate"
+	// guideEdits stands for the operator's edits after the import: a longer lease, the longer advert
+	// interval that it needs, and another cluster-wide key.
+	guideEdits = `sed -i 's/^vips:$/lease: 500ms\n&/; s/interval: 500ms/interval: 600ms/; ` +
+		`s/^  web:$/&\n    reset_connections: false/' ` + guideFile
+	// guideInterval is the longest advert interval in guideKeepalivedConf. It limits both how long
+	// two routers serve a VIP, and how long a Backup waits after the Active router has stopped.
+	guideInterval = time.Second
+)
 
-// newGuideHost starts a host's init process, with a private /etc, /run and /var/lib.
-func newGuideHost(t *testing.T, h *lab.Host, dir, conf string) *guideHost {
+// guideSteps returns the steps of the guide by number.
+func guideSteps(t *testing.T) map[int]step {
 	t.Helper()
-	own := filepath.Join(dir, h.Name)
-	for _, d := range []string{"etc/quorate", "etc/keepalived", "run/quorate"} {
-		must.Do(t, os.MkdirAll(filepath.Join(own, d), 0o755))
+	page := string(must.Get(os.ReadFile("../../../docs/migrate.md"))(t))
+	prompt := regexp.MustCompile(`(?m)^(n\d)# (.+)$`)
+	commands := func(text string) (out []guideCommand) {
+		for _, m := range prompt.FindAllStringSubmatch(text, -1) {
+			out = append(out, guideCommand{host: m[1], line: m[2]})
+		}
+		return out
 	}
-	if conf != "" {
-		must.Do(t, os.WriteFile(filepath.Join(own, "etc/keepalived/keepalived.conf"), []byte(conf), 0o644))
-		must.Do(t, os.MkdirAll(filepath.Join(dir, "guide", h.Name), 0o755))
-		must.Do(t, os.WriteFile(filepath.Join(dir, "guide", h.Name, "keepalived.conf"), []byte(conf), 0o644))
+	steps := map[int]step{}
+	for section := range strings.SplitSeq(page, "\n## ") {
+		heading, _, _ := strings.Cut(section, ".")
+		number, err := strconv.Atoi(heading)
+		if err != nil {
+			continue
+		}
+		forward, back, _ := strings.Cut(section, "**Rollback:**")
+		s := step{commands: commands(forward), rollback: commands(back)}
+		if len(s.commands) == 0 || (len(s.rollback) > 0) != (number > shadowStep) {
+			t.Fatalf("step %d of migrate.md has %d commands and %d for its rollback, want commands in every step "+
+				"and for every rollback after step %d", number, len(s.commands), len(s.rollback), shadowStep)
+		}
+		steps[number] = s
 	}
-	setup := fmt.Sprintf(`set -e
-cd /etc; cp -a passwd group nsswitch.conf protocols services ld.so.cache alternatives %[1]s/etc/
-hostname %[2]s
-mount --bind %[1]s/etc /etc
-mount --bind %[1]s/run /run
-mount -t tmpfs lib /var/lib # a busy disk would stall Raft
-mkdir /var/lib/quorate
-touch /run/up
-while sleep 1d; do :; done`, own, h.Name)
-	p := must.Get(h.Start(lab.Command{
-		Name: "init",
-		Args: []string{"unshare", "--mount", "--uts", "--pid", "--fork", "--kill-child", "--mount-proc", "sh", "-c",
-			setup},
-	}))(t)
-	until(t, "host "+h.Name+" has booted", 20*time.Second, func() bool {
-		_, err := os.Stat(filepath.Join(own, "run/up"))
-		return err == nil
+	if len(steps) != len(guideOwners) {
+		t.Fatalf("migrate.md has %d steps, want %d", len(steps), len(guideOwners))
+	}
+	return steps
+}
+
+// A migration is a keepalived pair and a witness host, on which a test follows the guide.
+type migration struct {
+	t       *testing.T
+	retry   eventually.RetryFunc
+	steps   map[int]step
+	hosts   map[string]*guideHost
+	wire    *wire
+	checked lab.Instant       // the probes before this time have been checked
+	edited  map[string]string // the files of n1 and n2 after guideEdits
+}
+
+// runMigration starts keepalived on two hosts, does step 1 and the operator's edits, and then calls
+// run.
+func runMigration(t *testing.T, run func(*migration)) {
+	t.Helper()
+	tier.Long(t)
+	t.Parallel()
+	eventually.Passes(t, func(t *testing.T, retry eventually.RetryFunc) {
+		l := lab.NewForTest(t)
+		hosts, all := newGuideHosts(t, l, guideKeepalivedConf(1), guideKeepalivedConf(2), "")
+		m := &migration{t: t, retry: retry, steps: guideSteps(t), hosts: hosts, edited: map[string]string{}}
+		m.wire = watchWire(t, addHost(t, l, "judge", proberNumber), all,
+			[]netip.Addr{shadowVIP4.Addr(), dbVIP.Addr(), guideVIP6.Addr(), excludedVIP.Addr()})
+		hosts["n1"].run(t, "systemctl enable --now keepalived")
+		hosts["n2"].run(t, "systemctl enable --now keepalived")
+		m.awaitOwners(1)
+		m.checked = lab.Now()
+		m.do(1)
+		for _, name := range []string{"n1", "n2"} {
+			hosts[name].run(t, guideEdits)
+			hosts[name].run(t, "quorate check "+guideFile)
+			m.edited[name] = hosts[name].run(t, "cat "+guideFile)
+		}
+		run(m)
 	})
-	b := must.Get(os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/children", p.Pid())))(t)
-	return &guideHost{Host: h, dir: dir, init: strings.TrimSpace(string(b))}
-}
-
-// command returns a command that runs a line of the guide in a shell on the host.
-func (h *guideHost) command(line string) *exec.Cmd {
-	line = strings.ReplaceAll(line, "WITNESS_TOKEN", h.token)
-	cmd := exec.Command("nsenter", "--target", h.init, "--mount", "--uts", "--pid", "--net", "sh", "-c",
-		"cd "+h.dir+"/guide && "+line)
-	cmd.Env = append(os.Environ(), "PATH="+h.dir+"/bin:"+os.Getenv("PATH"))
-	return cmd
-}
-
-// run runs a line of the guide, and returns its output.
-func (h *guideHost) run(t *testing.T, line string) string {
-	t.Helper()
-	began := time.Now()
-	out, err := h.command(line).CombinedOutput()
-	for err != nil && strings.HasPrefix(line, "quorate ") && time.Since(began) < eventually.Slack {
-		time.Sleep(500 * time.Millisecond) // a test is faster than a reader, so the nodes may not be ready
-		out, err = h.command(line).CombinedOutput()
-	}
-	t.Logf("%s# %s (%v)\n%s", h.Name, line, time.Since(began).Round(time.Millisecond), out)
-	if err != nil {
-		for _, name := range []string{"quorate", "keepalived"} {
-			log, _ := os.ReadFile(filepath.Join(h.dir, h.Name, "run", name+".log"))
-			t.Logf("%s of %s:\n%s", name, h.Name, log)
-		}
-		t.Fatalf("on %s, `%s` failed: %v", h.Name, line, err)
-	}
-	return string(out)
-}
-
-// A step is a numbered section of the guide, with its commands.
-type step struct {
-	heading string
-	lines   [][2]string // host and command
-}
-
-func guideSteps(t *testing.T) []step {
-	t.Helper()
-	page := must.Get(os.ReadFile("../../../docs/migrate.md"))(t)
-	prompt := regexp.MustCompile(`^(n\d)# (.+)$`)
-	var out []step
-	for line := range strings.Lines(string(page)) {
-		line = strings.TrimRight(line, "\n")
-		if heading, ok := strings.CutPrefix(line, "## "); ok && heading[0] <= '9' {
-			out = append(out, step{heading: heading})
-		}
-		if m := prompt.FindStringSubmatch(line); m != nil {
-			last := &out[len(out)-1]
-			last.lines = append(last.lines, [2]string{m[1], m[2]})
-		}
-	}
-	return out
-}
-
-// newGuideHosts returns one host for each keepalived.conf, with the programs that the guide uses.
-func newGuideHosts(t *testing.T, l *lab.Lab, confs ...string) (hosts map[string]*guideHost, all []*lab.Host) {
-	t.Helper()
-	requireProgram(t, "keepalived", "keepalived")
-	binary := must.Get(build())(t)
-	dir := l.Dir()
-	must.Do(t, os.MkdirAll(filepath.Join(dir, "bin"), 0o755))
-	must.Do(t, os.Symlink(binary, filepath.Join(dir, "bin", "quorate")))
-	for name, text := range map[string]string{
-		"systemctl":   systemctl,
-		"prioritized": prioritized,
-		"scp":         strings.ReplaceAll(scp, "HOSTS", dir),
-	} {
-		must.Do(t, os.WriteFile(filepath.Join(dir, "bin", name), []byte(text), 0o755))
-	}
-	hosts = map[string]*guideHost{}
-	for i, conf := range confs {
-		h := addHost(t, l, fmt.Sprintf("n%d", i+1), i+1)
-		all = append(all, h)
-		hosts[h.Name] = newGuideHost(t, h, dir, conf)
-	}
-	return hosts, all
 }
 
 // TestMigrationGuide runs the commands of docs/migrate.md verbatim, with a real keepalived on both
-// hosts. After each step the VIPs must be where the guide's table says, and at the end the cluster
-// must tolerate one failure.
+// hosts. It rolls back each step, and then repeats it.
 func TestMigrationGuide(t *testing.T) {
-	tier.Long(t)
-	t.Parallel()
-	l := lab.NewForTest(t)
-	hosts, all := newGuideHosts(t, l, guideKeepalivedConf(1), guideKeepalivedConf(2), "")
-	w := watchWire(t, addHost(t, l, "judge", proberNumber), all,
-		[]netip.Addr{shadowVIP4.Addr(), dbVIP.Addr(), guideVIP6.Addr(), excludedVIP.Addr()})
-	hosts["n1"].run(t, "systemctl enable --now keepalived")
-	hosts["n2"].run(t, "systemctl enable --now keepalived")
-	n1 := all[0]
-	n2 := all[1]
-	// The expected owners of the groups web and db after each step.
-	owners := map[string][2]*lab.Host{"1": {n1, n2}, "2": {n1, n2}, "3": {n1, n1}, "4": {n2, n2}, "5": {n1, n2}}
-	awaitWebOwner(t, w, n1)
-	for _, s := range guideSteps(t) {
-		number, _, _ := strings.Cut(s.heading, ".")
-		if len(s.lines) == 0 || owners[number][0] == nil {
-			t.Errorf("section %q of migrate.md has %d commands, want at least one and a step number from 1 to 5",
-				s.heading, len(s.lines))
-			continue
+	runMigration(t, func(m *migration) {
+		m.do(shadowStep)
+		for _, number := range []int{3, 4, 5} {
+			m.do(number)
+			m.rollBack(number)
+			m.do(number)
 		}
-		if strings.Contains(s.lines[0][1], "quorate shadow") {
-			runShadowStep(t, hosts, s)
-		} else {
-			for _, line := range s.lines {
-				out := hosts[line[0]].run(t, line[1])
-				if strings.HasSuffix(line[1], "--token") {
-					for _, h := range hosts {
-						h.token = strings.TrimSpace(out)
-					}
-				}
-			}
-		}
-		awaitWebOwner(t, w, owners[number][0])
-		awaitOwner(t, w, dbVIP, owners[number][1])
-		awaitOwner(t, w, guideVIP6, owners[number][0])
-		awaitOwner(t, w, excludedVIP, owners[number][0])
-	}
-	until(t, "the status on n1 says \"tolerates 1 failure\"", time.Minute, func() bool {
-		out, _ := hosts["n1"].command("quorate status").Output()
-		return bytes.Contains(out, []byte("tolerates 1 failure"))
+		m.checkMigrated()
 	})
-	// Each file must match the cluster configuration, or its node would warn permanently.
-	for _, h := range []string{"n1", "n2"} {
-		hosts[h].run(t, "quorate diff --exit-code /etc/quorate/quorate.yaml")
+}
+
+// TestMigrationInReverse rolls back a finished migration, and then migrates again.
+func TestMigrationInReverse(t *testing.T) {
+	runMigration(t, func(m *migration) {
+		m.do(3, 4, 5)
+		m.checkMigrated()
+		m.rollBack(5, 4, 3)
+		m.checkFiles()
+		m.do(3, 4, 5)
+		m.checkMigrated()
+	})
+}
+
+// TestQuickMigration switches both hosts at once, and then rolls back under adverse conditions. Each
+// daemon has crashed and left its fence, and n1 is still a member when its keepalived takes over.
+func TestQuickMigration(t *testing.T) {
+	runMigration(t, func(m *migration) {
+		began := time.Now()
+		m.run([]guideCommand{{"n1", switchToQuorate}, {"n2", switchToQuorate}})
+		m.checkMigrated()
+		m.t.Logf("the cluster tolerates 1 failure after %s", time.Since(began).Round(time.Second/10))
+		m.awaitOwners(5)
+		m.checkProbes("the switch", 10*time.Second) // the guide allows "a few seconds"
+
+		const crash = "kill -KILL $(cat /run/quorate.main)"
+		m.hosts["n1"].run(m.t, crash)
+		switchBack, removal := m.steps[5].rollback[:1], m.steps[5].rollback[1:]
+		m.run(switchBack)
+		m.awaitOwners(4)
+		m.run(m.steps[4].rollback)
+		m.awaitOwners(3)
+		m.run(removal)
+		m.checkReached(3, "the rollbacks of steps 5 and 4")
+		m.hosts["n2"].run(m.t, crash)
+		m.rollBack(3)
+		m.checkFiles()
+	})
+}
+
+// do runs the given steps. After each, the VIPs must be where the guide's table says.
+func (m *migration) do(numbers ...int) {
+	m.t.Helper()
+	for _, number := range numbers {
+		if number == shadowStep {
+			runShadowStep(m.t, m.hosts, m.steps[number].commands)
+		} else {
+			m.run(m.steps[number].commands)
+		}
+		m.checkReached(number, fmt.Sprintf("step %d", number))
 	}
 }
 
-// runShadowStep starts all shadow nodes, and stops them once they have something to report. The
-// guide lets them run for a day.
-func runShadowStep(t *testing.T, hosts map[string]*guideHost, s step) {
+// rollBack runs the rollbacks of the given steps. Each must restore the result of the step before.
+func (m *migration) rollBack(numbers ...int) {
+	m.t.Helper()
+	for _, number := range numbers {
+		m.run(m.steps[number].rollback)
+		m.checkReached(number-1, fmt.Sprintf("the rollback of step %d", number))
+	}
+}
+
+func (m *migration) run(commands []guideCommand) {
+	m.t.Helper()
+	for _, c := range commands {
+		out := m.hosts[c.host].run(m.t, c.line)
+		if strings.HasSuffix(c.line, "--token") {
+			for _, h := range m.hosts {
+				h.token = strings.TrimSpace(out)
+			}
+		}
+	}
+}
+
+// checkReached checks that action has led to the result of the given step.
+func (m *migration) checkReached(number int, action string) {
+	m.t.Helper()
+	m.awaitOwners(number)
+	if number > shadowStep {
+		m.checkDaemon("n2")
+	}
+	m.checkProbes(action, guideInterval+loadSlack)
+}
+
+// awaitOwners waits until the VIPs are where the guide's table says for a step.
+func (m *migration) awaitOwners(number int) {
+	m.t.Helper()
+	owners := guideOwners[number]
+	for _, vip := range []netip.Prefix{shadowVIP4, guideVIP6, excludedVIP} {
+		awaitOwner(m.t, m.wire, vip, m.hosts[owners[0]].Host)
+	}
+	awaitOwner(m.t, m.wire, dbVIP, m.hosts[owners[1]].Host)
+}
+
+// checkProbes looks for two owners and for no owner in the probes since its last call.
+func (m *migration) checkProbes(action string, maxOutage time.Duration) {
+	m.t.Helper()
+	now := lab.Now()
+	m.wire.catchUp()
+	for _, vip := range m.wire.vips {
+		probes := m.wire.probesBetween(vip, m.checked, now)
+		overlap := longestOverlap(probes)
+		outage := longestRun(probes, hasNoReply)
+		m.t.Logf("%s: %s had two owners for %v, and none for %v", action, vip, overlap, outage)
+		if limit := guideInterval + loadSlack; overlap > limit {
+			m.t.Errorf("during %s, two hosts served %s for %v, want at most %v", action, vip, overlap, limit)
+		}
+		if outage > maxOutage {
+			m.retry("during %s, %s was down for %v, want at most %v", action, vip, outage, maxOutage)
+		}
+	}
+	m.checked = now.Add(-2 * replySlack) // probesBetween has omitted the latest probes
+}
+
+// checkDaemon checks that a host's daemon runs with guideEdits, and reaches all members.
+func (m *migration) checkDaemon(name string) {
+	m.t.Helper()
+	h := m.hosts[name]
+	// The file must match the cluster configuration, or its node would warn permanently.
+	h.run(m.t, "quorate diff --exit-code "+guideFile)
+	h.run(m.t, "grep 'reset_connections: false' "+guideFile)
+	var status nodestatus.Status
+	until(m.t, "the daemon on "+name+" reaches all members", 5*time.Second, func() bool {
+		out, _ := h.command("quorate status --json").Output() // the exit code reflects warnings
+		status = nodestatus.Status{}
+		must.Do(m.t, json.Unmarshal(out, &status))
+		return !slices.ContainsFunc(status.Members, func(s nodestatus.MemberStatus) bool { return !s.Alive })
+	})
+	if status.LeaseMS != 500 {
+		m.t.Errorf("the daemon on %s has a lease of %v ms, want the 500 ms that the operator set", name, status.LeaseMS)
+	}
+}
+
+// checkMigrated checks that the cluster tolerates one failure, and has the operator's configuration.
+func (m *migration) checkMigrated() {
+	m.t.Helper()
+	until(m.t, "the status on n1 says \"tolerates 1 failure\"", time.Minute, func() bool {
+		out, _ := m.hosts["n1"].command("quorate status").Output()
+		return bytes.Contains(out, []byte("tolerates 1 failure"))
+	})
+	m.checkDaemon("n1")
+	m.checkDaemon("n2")
+	m.checkFiles()
+}
+
+// checkFiles checks that both files are as the operator left them in step 1.
+func (m *migration) checkFiles() {
+	m.t.Helper()
+	unquote := strings.NewReplacer("'", "") // unlike the guide, the importer quotes the peers
+	for name, want := range m.edited {
+		got := must.Get(m.hosts[name].command("cat " + guideFile).Output())(m.t)
+		if diff := cmp.Diff(unquote.Replace(want), unquote.Replace(string(got))); diff != "" {
+			m.t.Errorf("the file on %s differs from the one that the operator edited (-want +got):\n%s", name, diff)
+		}
+	}
+}
+
+// runShadowStep starts all shadow nodes, and interrupts them once they have something to report,
+// which is the rollback of that step. The guide lets them run for a day.
+func runShadowStep(t *testing.T, hosts map[string]*guideHost, commands []guideCommand) {
 	t.Helper()
 	var out []*bytes.Buffer
 	var cmds []*exec.Cmd
-	for _, line := range s.lines {
+	for _, c := range commands {
 		b := &bytes.Buffer{}
-		cmd := hosts[line[0]].command("echo $$ > /run/shadow.main && exec prioritized " + line[1])
+		cmd := hosts[c.host].command("echo $$ > /run/shadow.main && exec prioritized " + c.line)
 		cmd.Stdout = b
 		cmd.Stderr = b
 		must.Do(t, cmd.Start())
 		out = append(out, b)
 		cmds = append(cmds, cmd)
 	}
-	for _, line := range s.lines {
-		until(t, "the shadow on "+line[0]+" lists the group web", time.Minute, func() bool {
-			b, _ := hosts[line[0]].command("quorate status --socket /run/quorate/quorate.sock.shadow").Output()
+	for _, c := range commands {
+		until(t, "the shadow on "+c.host+" lists the group web", time.Minute, func() bool {
+			b, _ := hosts[c.host].command("quorate status --socket /run/quorate/quorate.sock.shadow").Output()
 			return bytes.Contains(b, []byte("web"))
 		})
 	}
 	pause(3 * time.Second)
-	for _, line := range s.lines {
-		must.Do(t, hosts[line[0]].command("kill -INT $(cat /run/shadow.main)").Run())
+	for _, c := range commands {
+		must.Do(t, hosts[c.host].command("kill -INT $(cat /run/shadow.main)").Run())
 	}
 	for i, cmd := range cmds {
 		err := cmd.Wait()
 		if text := out[i].String(); err != nil || !strings.Contains(text, "GROUP") ||
-			!strings.Contains(text, "systemctl disable --now keepalived") {
-			t.Errorf("%v: error %v, want success with a table of groups and the command to disable keepalived:\n%s",
-				s.lines[i], err, text)
+			!strings.Contains(text, "step 3 of docs/migrate.md") {
+			t.Errorf("%v: error %v, want success with a table of groups and a pointer to the next step:\n%s",
+				commands[i], err, text)
 		}
 	}
-}
-
-// TestQuickMigration migrates an ordinary keepalived pair in one step, and measures the time from
-// the first command until the cluster tolerates one failure.
-func TestQuickMigration(t *testing.T) {
-	tier.Long(t)
-	t.Parallel()
-	l := lab.NewForTest(t)
-	hosts, _ := newGuideHosts(t, l, guideKeepalivedConf(1), guideKeepalivedConf(2), "")
-	for _, n := range []string{"n1", "n2"} {
-		hosts[n].run(t, "systemctl enable --now keepalived")
-	}
-	began := time.Now()
-	hosts["n3"].run(t, "systemctl enable --now quorate-witness")
-	witnessToken := strings.TrimSpace(hosts["n3"].run(t, "quorate witness --token"))
-	hosts["n1"].token = witnessToken
-	hosts["n2"].token = witnessToken
-	hosts["n1"].run(t, "quorate keygen --out /etc/quorate/cluster.key")
-	hosts["n1"].run(t, "scp -p /etc/quorate/cluster.key n2:/etc/quorate/")
-	for _, n := range []string{"n1", "n2"} {
-		hosts[n].run(t, "quorate import n1/keepalived.conf n2/keepalived.conf --witness WITNESS_TOKEN --node "+n+
-			" > /etc/quorate/quorate.yaml")
-		hosts[n].run(t, "quorate check /etc/quorate/quorate.yaml")
-	}
-	for _, n := range []string{"n1", "n2"} {
-		hosts[n].run(t, "systemctl disable --now keepalived && systemctl enable --now quorate")
-	}
-	until(t, "the status on n1 says \"tolerates 1 failure\"", time.Minute-time.Since(began), func() bool {
-		out, _ := hosts["n1"].command("quorate status").Output()
-		return bytes.Contains(out, []byte("tolerates 1 failure"))
-	})
-	t.Logf("the cluster tolerates 1 failure after %s", time.Since(began).Round(time.Second/10))
-}
-
-// awaitWebOwner waits until only want has served the VIP of the group web for a while.
-func awaitWebOwner(t *testing.T, w *wire, want *lab.Host) {
-	t.Helper()
-	awaitOwner(t, w, shadowVIP4, want)
 }
 
 // awaitOwner waits until only want has served a VIP for a while.
