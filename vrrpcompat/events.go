@@ -107,10 +107,14 @@ type (
 	// SetClusterSources sets the source addresses from which the cluster's other nodes send adverts
 	// on this interface, replacing the previous list. Zones are ignored.
 	SetClusterSources struct{ From []netip.Addr }
+	// RetractClaim ends the claim of the router with the address From at once, because its adverts
+	// have turned out to be the cluster's own. A later advert from that address is a new claim.
+	RetractClaim struct{ From netip.Addr }
 )
 
 func (SetServing) event()        {}
 func (SetClusterSources) event() {}
+func (RetractClaim) event()      {}
 func (Startup) event()           {}
 func (Shutdown) event()          {}
 func (LinkUp) event()            {}

@@ -62,8 +62,9 @@ type YieldGateConfig struct {
 // verdict therefore changes at most twice per interval, even if claims and releases alternate.
 // There is no further damping, because the VIPs may be down while the YieldGate waits.
 //
-// Adverts from the cluster's own nodes are not claims. The YieldGate recognises them only after a
-// SetClusterSources event, so deliver that event before the first advert.
+// Adverts from the cluster's own nodes are not claims. Either withhold them, and deliver
+// RetractClaim for one that is recognised late, or deliver SetClusterSources before the first
+// advert. The latter is sufficient only if no other VRRP router ever runs at a node's address.
 type YieldGate struct {
 	cfg            YieldGateConfig
 	source         netip.Addr
@@ -161,6 +162,8 @@ func (g *YieldGate) Step(now election.Instant, ev Event) []Effect {
 		g.source = netip.Addr{}
 	case SetClusterSources:
 		return g.setClusterSources(ev.From)
+	case RetractClaim:
+		return g.dropClaims(ev.From.WithZone(""))
 	case SetServing:
 		if ev.Yes != g.advertising {
 			g.advertising = ev.Yes
@@ -182,10 +185,13 @@ func (g *YieldGate) setClusterSources(from []netip.Addr) []Effect {
 	for _, a := range from {
 		g.clusterSources = append(g.clusterSources, a.WithZone(""))
 	}
+	return g.dropClaims(g.clusterSources...)
+}
+
+// dropClaims ends the claims of the routers with the given addresses.
+func (g *YieldGate) dropClaims(from ...netip.Addr) []Effect {
 	return g.applyChange(func() {
-		g.rivals = slices.DeleteFunc(g.rivals, func(r rivalState) bool {
-			return slices.Contains(g.clusterSources, r.From)
-		})
+		g.rivals = slices.DeleteFunc(g.rivals, func(r rivalState) bool { return slices.Contains(from, r.From) })
 	})
 }
 
