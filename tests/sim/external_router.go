@@ -158,9 +158,12 @@ func (p *process) receiveExternalAdvert(priority vrrpcompat.Priority) {
 	}
 }
 
+// deliversAdverts reports whether the hosts receive VRRP adverts.
+func (e *Env) deliversAdverts() bool { return e.DeliverAdverts || e.ExternalRouter }
+
 // broadcastAdvert delivers an advert from this host to the other hosts.
 func (p *process) broadcastAdvert(v fsm.VRRP, from netip.Addr, a vrrpcompat.Advert) {
-	if !p.w.env.ExternalRouter || p.noCarrier {
+	if !p.w.env.deliversAdverts() || p.noCarrier {
 		return
 	}
 	for _, o := range p.w.hosts {
@@ -174,6 +177,34 @@ func (p *process) broadcastAdvert(v fsm.VRRP, from netip.Addr, a vrrpcompat.Adve
 				}
 			}
 		}
+	}
+}
+
+// setRouterPriority starts a VRRP router other than the daemon on the host, or changes its priority.
+// The router is Active for every group and never steps down. With priority 0, it resigns and exits.
+func (h *host) setRouterPriority(priority vrrpcompat.Priority) {
+	wasRunning := h.routerPriority != vrrpcompat.PriorityRelease
+	h.routerPriority = priority
+	if !wasRunning {
+		h.tickRouter()
+	}
+}
+
+// tickRouter sends the adverts of the host's other VRRP router, once per interval until it exits.
+func (h *host) tickRouter() {
+	for _, o := range h.w.hosts {
+		if o == h || !o.isRunning() {
+			continue
+		}
+		for _, group := range slices.Sorted(maps.Keys(o.vrrp.virtuals)) {
+			for _, v := range o.vrrp.virtuals[group] {
+				advert := v.Advert(vrrpcompat.V3, h.routerPriority)
+				o.post(core.AdvertReceived{Group: group, Link: v.Link, From: h.advertSource(v.Family), Advert: advert})
+			}
+		}
+	}
+	if h.routerPriority != vrrpcompat.PriorityRelease {
+		h.w.after(time.Second, h.tickRouter)
 	}
 }
 

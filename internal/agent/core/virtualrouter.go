@@ -66,6 +66,18 @@ func newVirtualRouter(v fsm.VRRP, addr netip.Addr) (r vrrpcompat.VirtualRouter, 
 	return r, err
 }
 
+// AdvertisesInterval reports whether a node with the settings v states the given interval in its
+// adverts from the address from.
+func AdvertisesInterval(v fsm.VRRP, from netip.Addr, interval vrrpcompat.Centis) bool {
+	r, err := newVirtualRouter(v, from)
+	if err != nil {
+		return false
+	}
+	return slices.ContainsFunc(r.Adverts(vrrpcompat.Priority(v.Priority)), func(a vrrpcompat.Advert) bool {
+		return a.Interval == interval
+	})
+}
+
 // SameVRRP reports whether two VRRP configurations are equal.
 func SameVRRP(a, b fsm.VRRP) bool {
 	return a.ID == b.ID && a.Version == b.Version && a.AlsoV2 == b.AlsoV2 && a.Priority == b.Priority &&

@@ -350,6 +350,13 @@ var mutants = []mutant{
 	{rule: "await-stop-elsewhere", body: `return 0, true`, test: "./tests/sim TestChainOfMovesAwaitsFirstOwner"},
 	{rule: "await-before-active", body: `return g.preparation.mayBegin`, test: "./tests/sim TestPlannedMoveOrdersHooks"},
 
+	// VRRP routers outside the cluster.
+	{
+		rule: "own-advert-needs-daemon",
+		body: `return len(v.membersAt(a.From)) > 0`,
+		test: "./tests/sim TestStories/keepalived-at-a-members-address",
+	},
+
 	// At most one cluster with the same name.
 	{rule: "bootstrap-needs-all-known-nodes", body: `return nil`, test: "./election TestDecideFormation"},
 	{

@@ -1,14 +1,12 @@
 package groups
 
 import (
-	"net/netip"
 	"slices"
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/agent/core/vrouter"
 	"github.com/quorate/quorate/vipctl"
-	"github.com/quorate/quorate/vrrpcompat"
 )
 
 // routerView returns the view of the group that its VRRP virtual routers use. Through it they can
@@ -99,27 +97,13 @@ func (gs *Groups) onAdvertSourceChanged(ev core.SourceChanged) {
 	gs.shared.RenewSoon()
 }
 
-// RefreshClusterAdvertSources tells the VRRP speaker and the virtual routers which adverts come
-// from the cluster itself. Their sources are the peers' node addresses and the advert source
-// addresses that the peers report. An unreachable node stays on the list, so that its last adverts
-// are not mistaken for an external router's. A node that is not yet listed counts as an external
-// router, which can keep this node from serving a group until that node's next renewal arrives.
+// RefreshClusterAdvertSources re-evaluates which adverts come from the cluster itself, after a
+// change of the replicated state or of a peer's daemon.
 func (gs *Groups) RefreshClusterAdvertSources() {
-	var sources []netip.Addr
-	for _, n := range gs.shared.Nodes() {
-		if n.ID == gs.shared.Self.ID {
-			continue
-		}
-		sources = append(sources, n.Address.Addr().Unmap().WithZone(""))
-		sources = append(sources, gs.shared.Peer(n.ID).Sources...)
-	}
-	slices.SortFunc(sources, netip.Addr.Compare)
-	sources = slices.Compact(sources)
-	if changed := gs.ports.UpdateClusterSources(sources); !changed {
-		return
-	}
-	gs.shared.Emit(core.SetClusterSources{Sources: sources})
+	gs.ports.ClusterSources.Refresh(gs.shared)
 	for _, g := range gs.table.all() {
-		g.routerView().NotifyGates(vrrpcompat.SetClusterSources{From: sources})
+		if len(g.vrrp.Routers) > 0 {
+			g.routerView().RetractOwnAdverts()
+		}
 	}
 }

@@ -11,7 +11,8 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// Ports tracks the state of this host's interfaces and the source addresses of adverts on them.
+// Ports tracks the state of this host's interfaces and the source addresses of adverts on them. All
+// groups share one Ports.
 type Ports struct {
 	down map[string]bool   // by interface: down or without carrier; absent if unknown
 	mac  map[string]string // by interface; absent if it has no MAC address
@@ -20,9 +21,9 @@ type Ports struct {
 	noSourceSince map[advertPath]election.Instant // since when no advert can be sent
 	// Whether the last CheckMissingSources found an advert that had no source address.
 	hadNoSource bool
-	// clusterSources are the advert source addresses of the other nodes of the cluster. Adverts
-	// from these addresses are not treated as coming from a competing external router.
-	clusterSources []netip.Addr
+
+	ClusterSources ClusterSources // the advert source addresses of the other nodes
+	usedPriorities priorityCache
 }
 
 // An advertPath identifies a destination of adverts: an interface, an address family and a unicast
@@ -82,14 +83,6 @@ func (p *Ports) UpdateSource(now election.Instant, ev core.SourceChanged) {
 	if _, known := p.noSourceSince[path]; !known {
 		p.noSourceSince[path] = now
 	}
-}
-
-// UpdateClusterSources records the advert source addresses of the other nodes, and reports whether
-// they have changed.
-func (p *Ports) UpdateClusterSources(sources []netip.Addr) (changed bool) {
-	changed = !slices.Equal(sources, p.clusterSources)
-	p.clusterSources = sources
-	return changed
 }
 
 // CheckMissingSources reports whether the VRRP adverts to any destination lack a source address

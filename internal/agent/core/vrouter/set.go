@@ -93,8 +93,7 @@ func (v View) Configure(addrs []vipctl.Address) {
 			Peers:         core.AdvertPeers(v.Def.VRRP, virtual.Family),
 		}
 		if prev != nil {
-			vr.ExternalSeen = prev.ExternalSeen
-			vr.externalActiveUntil = prev.externalActiveUntil
+			vr.externalRecord = prev.externalRecord
 		}
 		if err = v.initRouter(vr, prev); err != nil {
 			break
@@ -116,7 +115,6 @@ func (v View) Configure(addrs []vipctl.Address) {
 func (v View) initRouter(vr, prev *VRouter) (err error) {
 	if !v.Shared.Standalone {
 		if vr.Gate, err = v.newGate(vr, prev); err == nil {
-			vr.Step(v.Shared.Now, vrrpcompat.SetClusterSources{From: v.Ports.clusterSources})
 			vr.Step(v.Shared.Now, vrrpcompat.SetServing{Yes: v.Active})
 		}
 		return err
@@ -174,19 +172,22 @@ func (v View) startListening() {
 	}
 }
 
-// HandleAdvert processes an advert from another router.
+// HandleAdvert processes an advert from another host. It ignores the adverts of the cluster's own
+// daemons.
 func (v View) HandleAdvert(ev core.AdvertReceived) {
 	for i, vr := range v.Routers {
 		if vr.Link != ev.Link || vr.Family != vrrpcompat.FamilyOf(ev.From) ||
 			vr.CheckAdvert(ev.Advert, ev.From, vr.LocalAddrFor(ev.From)) != nil {
 			continue
 		}
-		isExternal := !slices.Contains(v.Ports.clusterSources, ev.From.WithZone(""))
-		if isExternal {
-			v.ExternalAdvertAt = v.Shared.Now
-			vr.recordExternalAdvert(v.Shared.Now, ev.Advert)
+		advert := sentAdvert{From: ev.From.WithZone(""), Priority: ev.Advert.Priority, Interval: ev.Advert.Interval}
+		if v.isOwnAdvert(vr, advert) {
+			continue
 		}
-		if isExternal && !vr.ExternalSeen && ev.Advert.Priority != vrrpcompat.PriorityRelease {
+		v.ExternalAdvertAt = v.Shared.Now
+		v.Ports.ClusterSources.recordExternal(v.Shared, advert.From)
+		vr.recordExternalAdvert(v.Shared.Now, advert)
+		if !vr.ExternalSeen && advert.Priority != vrrpcompat.PriorityRelease {
 			vr.ExternalSeen = true
 			v.OnExternalAdvert(vr.Addrs)
 		}

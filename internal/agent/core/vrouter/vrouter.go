@@ -27,12 +27,18 @@ type VRouter struct {
 	// Advert destinations; the zero address is the multicast group.
 	Peers  []netip.Addr
 	Source map[netip.Addr]netip.Addr // advert source address by peer; empty if none can be sent
+	externalRecord
+	ConflictingOwner netip.Addr // another router that also claims priority 255
+}
+
+// An externalRecord describes the adverts that external routers have sent for a virtual router.
+type externalRecord struct {
 	// ExternalSeen is true if an external router has advertised these VIPs. A reply from that
 	// router to a probe is then not an address conflict.
-	ExternalSeen     bool
-	ConflictingOwner netip.Addr // another router that also claims priority 255
+	ExternalSeen bool
 	// Until when an external router of any priority counts as Active; see recordExternalAdvert.
 	externalActiveUntil election.Instant
+	lastExternal        sentAdvert // the latest advert with a priority other than 0
 }
 
 // Step passes an event to the virtual router's state machine (a Gate or a Router), and returns the
@@ -46,11 +52,12 @@ func (vr *VRouter) Step(now election.Instant, ev vrrpcompat.Event) []vrrpcompat.
 
 // recordExternalAdvert records that an external router is Active, or has resigned. The record outlasts
 // one lost advert. It expires before a router that has stepped down since would take over again.
-func (vr *VRouter) recordExternalAdvert(now election.Instant, a vrrpcompat.Advert) {
+func (vr *VRouter) recordExternalAdvert(now election.Instant, a sentAdvert) {
 	if a.Priority == vrrpcompat.PriorityRelease {
 		vr.externalActiveUntil = 0
 		return
 	}
+	vr.lastExternal = a
 	vr.externalActiveUntil = now.Add(a.Interval.Duration() * 5 / 2)
 }
 
