@@ -116,10 +116,10 @@ func (s section) checkRefs(key string, names []string, indexes map[string]int, n
 	}
 }
 
-// CheckNodes returns an error for the first node that d refers to but that is neither in the cluster
-// nor named by the active configuration. That configuration can name a node that has yet to join,
-// as during a migration from keepalived. Apply does not call CheckNodes, because a configuration
-// remains valid after one of its nodes is removed.
+// CheckNodes returns an error for the first node that d refers to but that is neither in the
+// cluster nor named by the active configuration. That configuration can name a node that has yet to
+// join, as during a migration from keepalived. Apply does not call CheckNodes, because a
+// configuration remains valid after one of its nodes is removed.
 func (s *State) CheckNodes(d Document) error {
 	members := map[string]bool{}
 	for _, n := range s.Nodes {

@@ -102,8 +102,8 @@ func runShadow(cmd *cobra.Command, file string, duration time.Duration) error {
 	return writeOutput(cmd.ErrOrStderr(), shadowNextStep(cfg.Election))
 }
 
-// shadowNextStep names the part of the migration guide that follows a shadow run. It does not repeat
-// the commands, because they differ between the hosts and each needs its rollback.
+// shadowNextStep names the part of the migration guide that follows a shadow run. It does not
+// repeat the commands, because they differ between the hosts and each needs its rollback.
 func shadowNextStep(election config.Election) string {
 	const prefix = "next, if quorate chose the owners that you want: "
 	if election == config.ElectVRRP {

@@ -188,8 +188,8 @@ func TestMigrationInReverse(t *testing.T) {
 	})
 }
 
-// TestQuickMigration switches both hosts at once, and then rolls back under adverse conditions. Each
-// daemon has crashed and left its fence, and n1 is still a member when its keepalived takes over.
+// TestQuickMigration switches both hosts at once, and then rolls back under adverse conditions.
+// Each daemon has crashed and left its fence, and n1 is still a member when keepalived takes over.
 func TestQuickMigration(t *testing.T) {
 	runMigration(t, func(m *migration) {
 		began := time.Now()
@@ -307,7 +307,7 @@ func (m *migration) checkDaemon(name string) {
 	}
 }
 
-// checkMigrated checks that the cluster tolerates one failure, and has the operator's configuration.
+// checkMigrated checks that the cluster tolerates one failure, and has the operator's edits.
 func (m *migration) checkMigrated() {
 	m.t.Helper()
 	until(m.t, "the status on n1 says \"tolerates 1 failure\"", time.Minute, func() bool {

@@ -152,8 +152,8 @@ func upgrade(t *testing.T, r release) {
 	waitHealthy(t, c)
 }
 
-// TestUpgradeKeepsHooks upgrades a cluster of 9e9ceb67, which lacks before_active. Its hooks must run
-// on nodes of both versions, and before_active must be refused until every node is upgraded.
+// TestUpgradeKeepsHooks upgrades a cluster of 9e9ceb67, which lacks before_active. Its hooks must
+// run on nodes of both versions, and before_active must be refused until every node is upgraded.
 func TestUpgradeKeepsHooks(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
