@@ -258,28 +258,6 @@ func TestRecoverRefusesNodeOnSecondNetwork(t *testing.T) {
 	}
 }
 
-// TestRecoverAfterMoveAllowsSharedWitness checks that a shared witness is the only node that may
-// keep running when a moved cluster is recovered.
-func TestRecoverAfterMoveAllowsSharedWitness(t *testing.T) {
-	l := must.Get(net.Listen("tcp", "127.0.0.1:0"))(t)
-	defer l.Close()
-	running := []fsm.Node{{Name: "witness", Address: netip.MustParseAddrPort(l.Addr().String()), Role: fsm.Witness}}
-	registered := fsm.Node{Address: refusingAddress(t)}
-	cfg := &config.Config{Address: refusingAddress(t)}
-	if err := checkOldClusterDown(t.Context(), cfg, registered, running); err == nil {
-		t.Error("checkOldClusterDown() with a running witness node = nil, want an error")
-	}
-	cfg.Witness.Addr = running[0].Address
-	if err := checkOldClusterDown(t.Context(), cfg, registered, running); err != nil {
-		t.Errorf("checkOldClusterDown() with a running shared witness = %v, want nil", err)
-	}
-	cfg.Address = registered.Address
-	err := checkOldClusterDown(t.Context(), cfg, registered, running)
-	if want := "#recover-with-a-shared-witness"; err == nil || !strings.Contains(err.Error(), want) {
-		t.Errorf("checkOldClusterDown() on a node that has not moved = %v, want an error with %q", err, want)
-	}
-}
-
 func TestRecoverWithoutDataDir(t *testing.T) {
 	dir := t.TempDir()
 	file := configure(t, dir, "")

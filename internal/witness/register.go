@@ -49,6 +49,12 @@ type RegisterRequest struct {
 	// RejectedInstance is an identity that the witness must no longer use. If it is the current
 	// one, the witness discards its state for this cluster and creates a new identity.
 	RejectedInstance fsm.InstanceID `json:"not"`
+	// RemovedWitnesses lists witness identities that were removed from this cluster. If the witness
+	// uses one of them in another cluster, this cluster was recovered from that one.
+	RemovedWitnesses []fsm.InstanceID `json:"removed_witnesses,omitempty"`
+	// Recovery turns the request into one from `quorate recover`. The other fields are then empty,
+	// so that a witness that does not know this field rejects the request and changes nothing.
+	Recovery *RecoveryRequest `json:"recovery,omitempty"`
 }
 
 // A RegisterResponse is the witness's reply to a RegisterRequest. It contains the witness's
@@ -64,6 +70,8 @@ type RegisterResponse struct {
 	// Problem describes a condition, such as a full disk, that keeps or may soon keep the witness
 	// from confirming anything even though it is reachable.
 	Problem string `json:"problem,omitempty"`
+	// Recovery is set in every reply to a request with Recovery, even if Error is set too.
+	Recovery *RecoveryResponse `json:"recovery,omitempty"`
 	// RTT is the round-trip time to the witness, as measured by the client.
 	RTT time.Duration `json:"-"`
 }
@@ -71,6 +79,8 @@ type RegisterResponse struct {
 // MeasureRTT returns the round-trip time to the witness. It changes no state on the witness, and
 // can be used before the cluster exists.
 func MeasureRTT(ctx context.Context, network peerlink.Network, t witnesstoken.Token) (time.Duration, error) {
+	ctx, cancel := context.WithTimeout(ctx, registerTimeout)
+	defer cancel()
 	conn, rtt, err := dial(ctx, network, t)
 	if err != nil {
 		return 0, err
@@ -79,6 +89,9 @@ func MeasureRTT(ctx context.Context, network peerlink.Network, t witnesstoken.To
 	return rtt, nil
 }
 
+// errConnect marks a failure to open a TCP connection to the witness.
+var errConnect = errors.New("connect to the witness")
+
 // dial opens a TLS connection for a registration and verifies that the server's key matches the
 // token. It also returns the round-trip time, measured as the duration of the TCP connect.
 func dial(ctx context.Context, network peerlink.Network, t witnesstoken.Token) (*tls.Conn, time.Duration, error) {
@@ -86,7 +99,7 @@ func dial(ctx context.Context, network peerlink.Network, t witnesstoken.Token) (
 	conn, err := WithPreface(fsm.ClusterID{}, network).Dial(ctx, t.Addr)
 	rtt := time.Since(start)
 	if err != nil {
-		return nil, 0, fmt.Errorf("connect to the witness at %s: %w", t.Addr, err)
+		return nil, 0, fmt.Errorf("%w at %s: %w", errConnect, t.Addr, err)
 	}
 	// PublicKeyTLS can fail only when it is given a private key, and none is passed here.
 	tlsConfig, _ := peerlink.PublicKeyTLS(nil, func(key ed25519.PublicKey) error {
@@ -108,6 +121,18 @@ func dial(ctx context.Context, network peerlink.Network, t witnesstoken.Token) (
 func Register(
 	ctx context.Context, network peerlink.Network, t witnesstoken.Token, req RegisterRequest,
 ) (RegisterResponse, error) {
+	req.Ticket = t.Ticket()
+	resp, err := exchange(ctx, network, t, req)
+	if err == nil && resp.Error != "" {
+		err = fmt.Errorf("the witness at %s rejects this cluster: %s", t.Addr, resp.Error)
+	}
+	return resp, err
+}
+
+// exchange sends one request on a new connection and returns the reply, which may be a rejection.
+func exchange(
+	ctx context.Context, network peerlink.Network, t witnesstoken.Token, req RegisterRequest,
+) (RegisterResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, registerTimeout)
 	defer cancel()
 	conn, rtt, err := dial(ctx, network, t)
@@ -116,15 +141,11 @@ func Register(
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	req.Ticket = t.Ticket()
 	var resp RegisterResponse
 	sendErr := json.NewEncoder(conn).Encode(req)
 	receiveErr := json.NewDecoder(io.LimitReader(conn, maxMessageSize)).Decode(&resp)
 	if err := errors.Join(sendErr, receiveErr); err != nil {
-		return resp, fmt.Errorf("register with the witness at %s: %w", t.Addr, err)
-	}
-	if resp.Error != "" {
-		return resp, fmt.Errorf("the witness at %s rejects this cluster: %s", t.Addr, resp.Error)
+		return resp, fmt.Errorf("send a request to the witness at %s: %w", t.Addr, err)
 	}
 	resp.RTT = rtt
 	return resp, nil

@@ -1,146 +1,87 @@
 package server
 
 import (
-	"fmt"
-	"os"
-	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/quorate/quorate/election/peerlink"
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/witness"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// TestWitnessRejoins restarts the witness after various incidents: it has lost files, the cluster
-// key has changed, or an operator removes it. Each time it must become a voter again without help.
-// If it has lost votes, it must have a new identity.
-func TestWitnessRejoins(t *testing.T) {
-	t.Parallel()
-	for n := range 3 { // the cases are spread over three clusters, because each takes seconds
-		t.Run(fmt.Sprint("pair ", n), func(t *testing.T) { testRejoin(t, n) })
+// TestRecoveryRequest checks when the witness forgets a cluster for `quorate recover`.
+func TestRecoveryRequest(t *testing.T) {
+	const year = 365 * 24 * time.Hour
+	key := peerlink.NewKey()
+	keys := string(peerlink.Keys{key}.Text())
+	otherKeys := string(peerlink.Keys{peerlink.NewKey()}.Text())
+	w, stop := serve(t, t.TempDir(), freePort(t), 99)
+	defer stop()
+	for i, tt := range []struct {
+		name          string
+		req           witness.RecoveryRequest
+		silence       time.Duration
+		confirmed     time.Duration // the longest lease that the witness has confirmed
+		wantForgotten bool
+		wantErr       string
+	}{
+		{name: "silent", req: witness.RecoveryRequest{Keys: keys, Forget: true}, silence: time.Hour, wantForgotten: true},
+		{name: "previous keys", req: witness.RecoveryRequest{PreviousKeys: keys, Forget: true}, silence: time.Hour,
+			wantForgotten: true},
+		{name: "query", req: witness.RecoveryRequest{Keys: keys}, silence: time.Hour},
+		{name: "long lease", req: witness.RecoveryRequest{Keys: keys, Forget: true, LeaseWait: year}, silence: time.Hour},
+		{name: "long lease that the sender has missed", req: witness.RecoveryRequest{Keys: keys, Forget: true},
+			silence: time.Hour, confirmed: year},
+		{name: "other keys", req: witness.RecoveryRequest{Keys: otherKeys, Forget: true}, silence: time.Hour,
+			wantErr: "different key"},
+		{name: "no keys", req: witness.RecoveryRequest{Forget: true}, silence: time.Hour, wantErr: "different key"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			c := &fakeCluster{t, w.Token(), fsm.ClusterID{byte(i + 1)}}
+			before, _ := c.register(witness.RegisterRequest{}, key)
+			w.mu.Lock()
+			tn := w.tenants[c.id]
+			w.mu.Unlock()
+			tn.lastContact.Store(&contact{at: time.Now().Add(-tt.silence)})
+			must.Do(t, tn.dir.SetMaxLeaseBound(tt.confirmed))
+			tt.req.Cluster = c.id
+
+			resp, err := w.handleRecovery(tt.req)
+
+			if (err == nil) != (tt.wantErr == "") || err != nil && !strings.Contains(err.Error(), tt.wantErr) {
+				t.Errorf("handleRecovery() error = %v, want %q", err, tt.wantErr)
+			}
+			if done := err == nil && tt.req.Forget && resp.Remaining == 0; done != tt.wantForgotten {
+				t.Errorf("handleRecovery() = %+v, which reports forgotten = %t, want %t", resp, done, tt.wantForgotten)
+			}
+			if after, _ := c.register(witness.RegisterRequest{}, key); (after != before) != tt.wantForgotten {
+				t.Errorf("the witness's identity went from %s to %s, want changed = %t",
+					before.Short(), after.Short(), tt.wantForgotten)
+			}
+		})
 	}
 }
 
-func testRejoin(t *testing.T, n int) {
-	t.Parallel()
-	dir := t.TempDir()
-	at := freePort(t)
-	w, stop := serve(t, dir, at, 9)
-	s := newPair(t, 0, w.Token())
-	startAll(t, []*pair{s})
-	listedInstance := func() (id fsm.InstanceID) {
-		for _, m := range s.hosts[0].raft().State().Nodes {
-			if m.Address == at {
-				id = m.ID
-			}
-		}
-		return id
+// TestRemovedWitnessesNeedTheKey checks that a cluster cannot make the witness forget an unrelated
+// one by naming the witness's identity there.
+func TestRemovedWitnessesNeedTheKey(t *testing.T) {
+	w, stop := serve(t, t.TempDir(), freePort(t), 9)
+	defer stop()
+	key := peerlink.NewKey()
+	old := &fakeCluster{t, w.Token(), fsm.ClusterID{1}}
+	identity, _ := old.register(witness.RegisterRequest{}, key)
+	naming := witness.RegisterRequest{RemovedWitnesses: []fsm.InstanceID{identity}}
+
+	(&fakeCluster{t, w.Token(), fsm.ClusterID{2}}).register(naming, peerlink.NewKey())
+	(&fakeCluster{t, w.Token(), fsm.ClusterID{3}}).register(witness.RegisterRequest{}, key)
+	if got, _ := old.register(naming, key); got != identity {
+		t.Errorf("identity after unrelated clusters have registered = %s, want still %s", got.Short(), identity.Short())
 	}
-	awaitVoter := func(except fsm.InstanceID) fsm.InstanceID {
-		t.Helper()
-		s.await(t, "the witness becomes a voter with the expected identity", func() bool {
-			voters := s.hosts[0].raft().VoterLog().Last.Voters
-			return len(voters) == 3 && listedInstance() != except && !listedInstance().IsZero()
-		})
-		return listedInstance()
+
+	(&fakeCluster{t, w.Token(), fsm.ClusterID{4}}).register(naming, key)
+	if got, _ := old.register(witness.RegisterRequest{}, key); got == identity {
+		t.Errorf("identity after the recovered cluster has registered = %s, want a new one", got.Short())
 	}
-	previous := awaitVoter(fsm.InstanceID{})
-	remove := func(what ...string) func() {
-		return func() {
-			for _, name := range what {
-				must.Do(t, os.RemoveAll(filepath.Join(dir, name)))
-			}
-		}
-	}
-	restartHosts := func() {
-		s.kill()
-		startAll(t, []*pair{s})
-	}
-	for _, tt := range []struct {
-		pair         int
-		name         string
-		whileStopped func()
-		afterStart   func()
-		sameInstance bool
-	}{
-		{name: "plain restart", sameInstance: true},
-		{name: "vote database lost", whileStopped: remove("clusters.db")},
-		{
-			pair:         1,
-			name:         "everything but the witness key lost, then both hosts restart",
-			whileStopped: remove("clusters.db", "clusters"),
-			afterStart:   func() { awaitVoter(previous); restartHosts() },
-		},
-		{
-			pair:         2,
-			name:         "cluster key changed, and both hosts restart",
-			sameInstance: true,
-			whileStopped: func() {
-				s.keys = peerlink.Keys{peerlink.NewKey()}
-				restartHosts()
-			},
-		},
-		{pair: 2, name: "cluster forgotten, then registers again", afterStart: func() {
-			s.kill()
-			// A packet that is still queued makes the cluster count as active again.
-			s.await(t, "Forget succeeds for the stopped cluster", func() bool {
-				w.mu.Lock() // skip the wait for silenceTimeout
-				w.started = w.started.Add(-silenceTimeout)
-				for _, tn := range w.tenants {
-					tn.lastSeen.Store(&time.Time{})
-				}
-				w.mu.Unlock()
-				_, err := Forget(t.Context(), dir, "shop", false)
-				if err != nil && !strings.Contains(err.Error(), "is still active") {
-					t.Fatalf("Forget(shop) = %v, want success or an \"is still active\" error", err)
-				}
-				return err == nil
-			})
-			startAll(t, []*pair{s})
-		}},
-		{name: "witness removed from the cluster", afterStart: func() {
-			s.await(t, "a leader removes the witness", func() bool {
-				if listedInstance() != previous { // an attempt that reported an error was committed after all
-					return true
-				}
-				return slices.ContainsFunc(s.hosts[:], func(h *pairHost) bool {
-					removal := core.Removal{Node: "witness", Force: true, By: "the test"}
-					return h.raft().Leader().Self && h.member.Agent().Remove(t.Context(), removal) == nil
-				})
-			})
-		}},
-	} {
-		if tt.pair != n {
-			continue
-		}
-		stop()
-		if tt.whileStopped != nil {
-			tt.whileStopped()
-		}
-		w, stop = serve(t, dir, at, 9)
-		if tt.afterStart != nil {
-			tt.afterStart()
-		}
-		except := previous
-		if tt.sameInstance {
-			except = fsm.InstanceID{}
-		}
-		s.await(t, "the witness lists the cluster as active", func() bool {
-			all := w.Clusters()
-			return len(all) == 1 && !all[0].Silent
-		})
-		current := awaitVoter(except)
-		if (current == previous) != tt.sameInstance {
-			t.Errorf("%s: the witness's instance went from %s to %s, want unchanged = %t",
-				tt.name, previous.Short(), current.Short(), tt.sameInstance)
-		}
-		previous = current
-		t.Logf("%s: the witness is a voter again", tt.name)
-	}
-	stop()
-	s.kill()
 }

@@ -124,6 +124,12 @@ var meetings = []struct {
 // recover waits for h's process to exit, and then runs `quorate recover` on h.
 func (c *testCluster) recover(h *host) {
 	c.await(h.name()+" to exit", stopBound, h.proc.exited)
+	if c.witness != nil {
+		running := c.witness.cancel != nil
+		if forgotten, err := c.abandonAtWitness(h); err != nil || forgotten != running {
+			c.fail("Abandon() on %s = %t, %v; want %t, nil", h.name(), forgotten, err, running)
+		}
+	}
 	dir, err := raftnode.OpenDataDir(h.dir)
 	if err == nil {
 		id := fsm.ClusterID{byte(c.rng.IntN(256)), byte(h.i + 1)}

@@ -1,0 +1,109 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate/quorate/election/peerlink"
+	"github.com/quorate/quorate/election/raftnode"
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/token/witnesstoken"
+	"github.com/quorate/quorate/internal/witness"
+)
+
+const lostWitnessTopic = "docs/disaster-recovery.md#recover-while-the-shared-witness-is-unreachable"
+
+// locateSharedWitness returns the token of the configured shared witness, which is zero if there is
+// none. While the witness changes its address, the cluster's record has the old one. If the witness
+// still replies there, the result has that address.
+func locateSharedWitness(ctx context.Context, cfg *config.Config, others []fsm.Node) witnesstoken.Token {
+	for _, n := range others {
+		if cfg.Witness.IsZero() || n.Role != fsm.Witness || n.Address == cfg.Witness.Addr {
+			continue
+		}
+		token := cfg.Witness
+		token.Addr = n.Address
+		if _, err := witness.MeasureRTT(ctx, recoveryNetwork(cfg), token); err == nil {
+			return token
+		}
+	}
+	return cfg.Witness
+}
+
+// abandonAtWitness waits until the leases of the old cluster have expired, and makes the shared
+// witness forget that cluster. It fails if the witness receives from any node in the meantime.
+func abandonAtWitness(
+	cmd *cobra.Command, cfg *config.Config, token witnesstoken.Token, dir *raftnode.DataDir, st *fsm.State,
+) error {
+	req := witness.RecoveryRequest{Cluster: st.Cluster, LeaseWait: recoveryWait(st)}
+	// Either source of keys is enough, and the witness rejects a request with neither. The pod of
+	// deploy/kubernetes/recover.sh has no key file.
+	if keys, err := peerlink.LoadKeys(cfg.KeyFile); err == nil {
+		req.Keys = string(keys.ForWitness(token.ID()).Text())
+	}
+	if position, err := dir.WitnessPosition(); err == nil {
+		req.PreviousKeys = position.Keys
+	}
+	// Output errors are ignored here, because they must not stop a recovery halfway.
+	forgotten, err := witness.Abandon(cmd.Context(), recoveryNetwork(cfg), token, req, func(d time.Duration) {
+		_ = printf(cmd, "waiting another %s, until the shared witness can confirm that no node is running\n",
+			d.Truncate(time.Second)+time.Second)
+	})
+	switch {
+	case err != nil:
+		return explainWitnessError(err, token.Addr, st)
+	case forgotten:
+		_ = printf(cmd, "the shared witness at %s has forgotten the old cluster\n", token.Addr)
+	default:
+		_ = printf(cmd, "WARNING: the shared witness at %s is unreachable and still has its vote in the old cluster "+
+			"%s. Before it runs again, see %s\n", token.Addr, st.Cluster.Short(), lostWitnessTopic)
+	}
+	return nil
+}
+
+// explainWitnessError adds advice to an error of witness.Abandon.
+func explainWitnessError(err error, addr netip.AddrPort, st *fsm.State) error {
+	var active *witness.ActiveError
+	switch {
+	case errors.As(err, &active):
+		sender := "a node with instance ID " + active.Node.Short()
+		if n, known := st.Nodes[active.Node]; known {
+			sender = "node " + n.Name
+		}
+		return fmt.Errorf("nothing was changed: the shared witness at %s still receives from %s, which is therefore "+
+			"not lost and may hold the VIPs; restore the connection to that host and start the daemon here, or stop "+
+			"the daemon there and keep it stopped until its data_dir is deleted", addr, sender)
+	case errors.Is(err, witness.ErrNoRecovery):
+		return fmt.Errorf("nothing was changed: %w; upgrade the shared witness at %s to version %s or later, and "+
+			"run this command again", err, addr, version)
+	}
+	// The witness may have forgotten the cluster even if its reply was lost.
+	return fmt.Errorf("nothing was changed on this node: %w; keep the shared witness running, and run this "+
+		"command again", err)
+}
+
+// recoveryNetwork returns the network on which recover contacts the shared witness.
+func recoveryNetwork(cfg *config.Config) peerlink.Network {
+	return anySourceNetwork{peerlink.HostNetwork(cfg.Address.Addr())}
+}
+
+// An anySourceNetwork dials from the node address, which a firewall may require, and then from any
+// address. A running witness must not count as lost because this host lacks its node address.
+type anySourceNetwork struct{ peerlink.Network }
+
+func (n anySourceNetwork) Dial(ctx context.Context, to netip.AddrPort) (net.Conn, error) {
+	first, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	conn, err := n.Network.Dial(first, to)
+	if err == nil {
+		return conn, nil
+	}
+	return peerlink.HostNetwork(netip.IPv4Unspecified()).Dial(ctx, to)
+}
