@@ -2,6 +2,7 @@ package readme
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/quorate/quorate/internal/nodestatus"
@@ -9,7 +10,7 @@ import (
 )
 
 // TestTwoHostsAndAWitness follows the witness guide. The VIP must be served, and must survive the
-// failure of the witness and that of its owner.
+// failure of the witness and that of its owner. The remaining host is then recovered.
 func TestTwoHostsAndAWitness(t *testing.T) {
 	s := newSite(t, 3)
 	s.run(t, "all", "dpkg -i quorate_*_amd64.deb")
@@ -30,4 +31,19 @@ func TestTwoHostsAndAWitness(t *testing.T) {
 	s.run(t, "n2", "quorate status --wait 2m && systemctl crash quorate")
 	s.ban("n2", "its crash")
 	must.Do(t, s.checkOwner(t, "the crash of n2", onlyN1...))
+
+	s.destroy(t, "n2")
+	before, _ := s.hosts["n1"].status()
+	s.follow(t, "disaster-recovery.md", "Recover with a shared witness",
+		promise{step: "n1# systemctl stop quorate", bans: "n1"},
+		promise{step: "n1# systemctl start quorate", unbans: "n1", owners: onlyN1},
+		promise{step: "n2# quorate init --join JOIN_TOKEN", unbans: "n2"},
+		promise{step: waitOnN1, owners: notN3})
+	s.waitHealthy(t, 3)
+	after, _ := s.hosts["n1"].status()
+	list := must.Get(s.hosts["n3"].run("quorate witness list --json"))(t)
+	if strings.Contains(list, before.ClusterID) || !strings.Contains(list, after.ClusterID) {
+		t.Errorf("the witness lists %s, want the recovered cluster %s and not the old cluster %s",
+			list, after.ClusterID, before.ClusterID)
+	}
 }
