@@ -9,11 +9,10 @@ import (
 	"github.com/quorate/quorate/election/peerlink"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/token/witnesstoken"
-	"github.com/quorate/quorate/internal/util/syncx"
 )
 
 const (
-	// recoveryPollInterval is the pause between two requests of Abandon.
+	// recoveryPollInterval is how often Abandon sends a request.
 	recoveryPollInterval = 500 * time.Millisecond
 	// maxTransitTime is how long the last messages of a stopped daemon may take to reach the
 	// witness. A message that takes longer only makes Abandon fail.
@@ -65,6 +64,8 @@ func Abandon(
 	onDelay func(time.Duration),
 ) (forgotten bool, _ error) {
 	start := time.Now()
+	poll := time.NewTicker(recoveryPollInterval)
+	defer poll.Stop()
 	reached := false
 	delayed := false
 	for {
@@ -76,7 +77,7 @@ func Abandon(
 		switch {
 		case lost && req.Forget:
 			return false, nil
-		case lost:
+		case lost: // the witness may still come back during the wait
 		case err != nil:
 			return false, err
 		case req.Forget && resp.Remaining == 0:
@@ -87,7 +88,9 @@ func Abandon(
 			delayed = true
 			onDelay(resp.Remaining)
 		}
-		if !syncx.Sleep(ctx, recoveryPollInterval) {
+		select {
+		case <-poll.C:
+		case <-ctx.Done():
 			return false, context.Cause(ctx)
 		}
 	}

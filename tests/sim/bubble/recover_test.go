@@ -119,7 +119,7 @@ func TestLostHostReturnsAfterRecovery(t *testing.T) {
 					w.start()
 				}
 				if !tt.downInRecovery {
-					lost.start() // before the recovered host can tell the witness anything
+					lost.start() // before the recovered host registers with the witness
 					c.run(voteBound)
 					if c.checker.holder(vips[0]) != nil {
 						c.fail("%s serves the old cluster with the witness, want the VIP down", lost.name())
