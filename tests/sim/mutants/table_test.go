@@ -385,6 +385,12 @@ var mutants = []mutant{
 		test: "./tests/sim TestStories/copy-beside-its-original",
 	},
 	{rule: "wait-before-recovery", body: `return 0`, test: "./cmd/quorate TestRecoverWaitsForOldLeases"},
+	{rule: "recover-only-silent-cluster", body: `return 0`, test: "./internal/witness/server TestRecoveryRequest"},
+	{
+		rule: "witness-forgets-recovered-cluster",
+		body: `return nil`,
+		test: "./tests/sim/bubble TestLostHostReturnsAfterRecovery",
+	},
 	{rule: "yield-only-to-a-majority", body: `return true`, test: "./election TestConflictSupersedesExactlyOneCluster"},
 	{
 		rule: "exactly-one-cluster-yields",
