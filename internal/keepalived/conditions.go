@@ -157,14 +157,20 @@ func (n *node) reportPrograms(fsys fs.FS) {
 	}
 }
 
-// describeDefect returns the finding for a script that cannot be executed, and otherwise "".
+// describeDefect returns the finding for a script that the kernel cannot execute, and otherwise "".
+// If keepalived is built with libmagic, it passes a script without a #! line to the shell (see
+// check_script_secure in its lib/notify.c).
 func describeDefect(fsys fs.FS, name string) string {
-	text, hint := installed.ScriptDefect(fsys, name)
-	if text == "" {
-		return ""
+	switch d := installed.FindScriptDefect(fsys, name); {
+	case d.RunsInShell:
+		return d.Text + ", so quorate runs it with /bin/sh. keepalived builds differ: those with libmagic, as on RHEL 9 " +
+			"and Fedora, use the shell too, but Debian 12's cannot run such a script and counts that as success. Test " +
+			"the script, and " + d.Hint
+	case d.Text != "":
+		return d.Text + ", so it fails on every node under quorate, whereas keepalived 2.2.7 counts a script that it " +
+			"cannot run as a success. Fix and test the script: " + d.Hint
 	}
-	return text + ", so keepalived never ran it and counted that as success, but under quorate it can fail on every " +
-		"node. Remove the script from the configuration, or fix and test it: " + hint
+	return ""
 }
 
 // reportRepeatedScripts reports the scripts that became several health checks.

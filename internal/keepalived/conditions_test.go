@@ -82,6 +82,9 @@ func TestReportedConditions(t *testing.T) {
 		},
 		{"uses shell syntax", host{conf: hook(`notify "/opt/s >/run/log"`)}, host{conf: hook(`notify "/opt/s a"`)}},
 		{"#! line", host{check, files{"opt/s": "\n#!/bin/sh\n"}}, host{check, shell("pidof app")}},
+		{"keepalived builds differ", host{check, files{"opt/s": "pidof app\n"}}, host{check, files{"opt/s": "#!/bin/sh\r\n"}}},
+		{"fails on every node", host{check, files{"opt/s": "#!/bin/sh\r\n"}}, host{check, files{"opt/s": "pidof app\n"}}},
+		{"by stopping keepalived", host{check, files{"opt/s": "killall keepalived\n"}}, host{check, shell("pidof app")}},
 		{
 			"#! line",
 			host{hook("notify_master /opt/s", "notify /opt/other"), files{"opt/s": "echo\n"}},

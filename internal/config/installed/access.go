@@ -22,7 +22,7 @@ import (
 type HostReview struct {
 	Unusable   []config.Problem // a program, user or CA file is missing or cannot be used
 	Unverified []config.Problem // this process may not inspect a program that its user may be able to run
-	Suspect    []config.Problem // the results of Review
+	Suspect    []config.Problem // the results of Review, and scripts without a #! line
 }
 
 // ReviewOnHost combines Missing with Review for this host's scripts and systemd unit. It also follows
@@ -40,7 +40,9 @@ func ReviewOnHost(doc fsm.Document) HostReview {
 			out.Unusable = append(out.Unusable, p)
 		}
 	}
-	out.Unusable = slices.Concat(out.Unusable, reviewAccess(doc, sandbox), reviewExecutables(root, doc))
+	unusable, inShell := reviewExecutables(root, doc)
+	out.Unusable = slices.Concat(out.Unusable, reviewAccess(doc, sandbox), unusable)
+	out.Suspect = append(out.Suspect, inShell...)
 	return out
 }
 

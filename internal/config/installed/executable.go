@@ -7,33 +7,45 @@ import (
 	"strings"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/config"
 )
 
-// ScriptDefect explains why the kernel refuses to execute the script with the absolute path name in
-// root, and how to fix it. A shell often runs such a script anyway, but the daemon uses none. Both
-// results are empty if the #! line is usable, or if name is not a readable text file.
-func ScriptDefect(root fs.FS, name string) (text, hint string) {
-	script := readText(root, name)
-	if script == "" && !isEmptyFile(root, name) {
-		return "", ""
+// A ScriptDefect is the reason why the kernel refuses to execute a script.
+type ScriptDefect struct {
+	Text, Hint string
+	// RunsInShell is true if the daemon runs the script anyway, by passing it to /bin/sh.
+	RunsInShell bool
+}
+
+// FindScriptDefect examines the script with the absolute path name in root. The result is zero if
+// the #! line is usable, or if name is not a readable text file.
+func FindScriptDefect(root fs.FS, name string) ScriptDefect {
+	if isEmptyFile(root, name) {
+		return ScriptDefect{Text: name + " is empty", Hint: "restore its contents"}
 	}
+	script := readText(root, name)
 	firstLine, _, _ := strings.Cut(script, "\n")
 	command, hasShebang := strings.CutPrefix(firstLine, "#!")
 	// The kernel splits the line at spaces and tabs, so a carriage return is part of the last word.
 	words := strings.FieldsFunc(command, func(r rune) bool { return r == ' ' || r == '\t' })
+	var d ScriptDefect
 	switch {
+	case script == "":
 	case strings.HasPrefix(script, "\ufeff#!"):
-		return name + " has a byte order mark before its #! line", "save it as UTF-8 without a byte order mark"
+		d.Text = name + " has a byte order mark before its #! line"
+		d.Hint = "save it as UTF-8 without a byte order mark"
+		d.RunsInShell = true
 	case !hasShebang || len(words) == 0:
-		return name + " does not start with a #! line", "make #!/bin/sh, or another interpreter, its very first line"
+		d.Text = name + " does not start with a #! line"
+		d.Hint = "make #!/bin/sh, or the interpreter that it needs, its very first line"
+		d.RunsInShell = true
 	case strings.HasSuffix(words[0], "\r"):
-		return name + " has a carriage return in its #! line", "convert it to Unix line endings"
+		d.Text = name + " has a carriage return in its #! line"
+		d.Hint = "convert it to Unix line endings"
 	case isMissing(root, words[0]):
-		return name + " names an interpreter in its #! line that does not exist on this host",
-			"install the interpreter, or correct that line"
+		d.Text = name + " names an interpreter in its #! line that does not exist on this host"
+		d.Hint = "install the interpreter, or correct that line"
 	}
-	return "", ""
+	return d
 }
 
 // fsPath converts a path to a name in an fs.FS. Programs run in /, so a relative path starts there.
@@ -50,8 +62,8 @@ func isMissing(root fs.FS, name string) bool {
 }
 
 // reviewExecutables warns about each health check and hook whose script the kernel cannot execute.
-func reviewExecutables(root fs.FS, doc fsm.Document) []config.Problem {
-	var p problemList
+// It returns the scripts that the daemon passes to the shell separately.
+func reviewExecutables(root fs.FS, doc fsm.Document) (unusable, inShell problemList) {
 	seen := map[string]bool{}
 	for _, a := range doc.Actions() {
 		c, ok := a.Does.(fsm.CommandCheck)
@@ -59,9 +71,12 @@ func reviewExecutables(root fs.FS, doc fsm.Document) []config.Problem {
 			continue
 		}
 		seen[c.Argv[0]] = true
-		if text, hint := ScriptDefect(root, c.Argv[0]); text != "" {
-			p.add(a.Path, text+", so it cannot be executed", "", hint)
+		switch d := FindScriptDefect(root, c.Argv[0]); {
+		case d.RunsInShell:
+			inShell.add(a.Path, d.Text+", so /bin/sh runs it", "", d.Hint)
+		case d.Text != "":
+			unusable.add(a.Path, d.Text+", so it cannot be executed", "", d.Hint)
 		}
 	}
-	return p
+	return unusable, inShell
 }

@@ -8,33 +8,37 @@ import (
 	"testing"
 
 	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/util/subprocess"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// TestScriptDefects checks that there is a warning exactly if the kernel cannot execute a script.
+// TestScriptDefects checks that there is a warning exactly if the kernel cannot execute a script,
+// and that the script counts as unusable exactly if the daemon cannot run it either.
 func TestScriptDefects(t *testing.T) {
 	const noShebang = "does not start with a #! line"
 	for body, want := range map[string]string{
 		"#!/bin/sh\n":            "",
 		"#! /bin/sh -e\n":        "",
 		"#!bin/sh\n":             "",
-		"":                       noShebang,
+		"":                       "is empty",
 		"exit 0\n":               noShebang,
 		"\n#!/bin/sh\n":          noShebang,
 		"#!\nexit 0\n":           noShebang,
-		"\ufeff#!/bin/sh\n":      "byte order mark",
+		"\ufeff#!/bin/sh\ntrue":  "byte order mark",
 		"#!/bin/sh\r\n":          "carriage return",
 		"#!/nowhere/python -u\n": "names an interpreter",
 	} {
 		program := filepath.Join(t.TempDir(), "check")
 		must.Do(t, os.WriteFile(program, []byte(body), 0o700))
-		var got []config.Problem
-		for _, p := range ReviewOnHost(commandCheck("", program)).Unusable {
-			if strings.Contains(p.Text, "cannot be executed") { // the host may have a sandbox too
-				got = append(got, p)
-			}
+		review := ReviewOnHost(commandCheck("", program))
+		// The host may have a sandbox too, which causes other warnings.
+		unusable := problemsWith(review.Unusable, "cannot be executed")
+		wantProblem(t, body, append(problemsWith(review.Suspect, "/bin/sh runs it"), unusable...), want)
+
+		_, err := subprocess.Run(t.Context(), subprocess.Job{Argv: []string{program}})
+		if wantErr := len(unusable) > 0; (err != nil) != wantErr {
+			t.Errorf("subprocess.Run(script %q) error = %v, want an error = %t", body, err, wantErr)
 		}
-		wantProblem(t, body, got, want)
 
 		cmd := exec.Command(program)
 		cmd.Dir = "/"
@@ -42,4 +46,13 @@ func TestScriptDefects(t *testing.T) {
 			t.Errorf("executing the script %q: error = %v, want an error = %t", body, err, want != "")
 		}
 	}
+}
+
+func problemsWith(all []config.Problem, text string) (out []config.Problem) {
+	for _, p := range all {
+		if strings.Contains(p.Text, text) {
+			out = append(out, p)
+		}
+	}
+	return out
 }

@@ -189,7 +189,7 @@ var (
 func (r *reviewer) checkCanFail(argv []string, sources []source) {
 	s := sources[0]
 	switch {
-	case len(sources) > 1 && sources[1].file == argv[0] && shellName.MatchString(sources[1].shebang):
+	case len(sources) > 1 && sources[1].file == argv[0] && sources[1].isShell():
 		s = sources[1]
 	case !isShellCommand(argv) && path.Base(argv[0]) != "true":
 		return

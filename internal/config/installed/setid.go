@@ -71,7 +71,7 @@ func (s source) programs(l sourceLine) (out []string) {
 	for _, m := range assignedProgram.FindAllStringSubmatch(l.text, -1) {
 		out = append(out, m[1])
 	}
-	if s.shebang != "" && !shellName.MatchString(s.shebang) {
+	if !s.isShell() {
 		return out
 	}
 	for _, command := range commandStart.Split(l.text, -1) {

@@ -41,6 +41,9 @@ func (s source) location(l sourceLine) string {
 	return fmt.Sprintf("%s (line %d)", s.file, l.number)
 }
 
+// isShell reports whether a shell runs s, which is the case unless it names another interpreter.
+func (s source) isShell() bool { return s.shebang == "" || shellName.MatchString(s.shebang) }
+
 // isSystemScript reports whether the script probably comes from a package. Such scripts handle many
 // situations, most of which do not occur in a health check or hook.
 func (s source) isSystemScript() bool {
@@ -98,7 +101,9 @@ func loadSources(root fs.FS, argv []string, seen map[string]bool) []source {
 			continue
 		}
 		seen[name] = true
-		if body := readText(root, name); strings.HasPrefix(body, "#!") || body != "" && path.Ext(name) == ".sh" {
+		body := readText(root, name)
+		runsInShell := name == argv[0] || path.Ext(name) == ".sh"
+		if strings.HasPrefix(body, "#!") || body != "" && runsInShell {
 			out = append(out, newSource(name, body))
 		}
 	}

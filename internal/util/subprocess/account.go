@@ -70,7 +70,7 @@ func startError(j Job, err error) error {
 		advice = "it cannot be executed" + as +
 			"; run chmod +x, and check the permissions of its directories and the mount options"
 	case errors.Is(err, syscall.ENOEXEC):
-		advice = "it is neither a binary for this machine nor a script; start a script with #!/bin/sh"
+		advice = "it is neither a binary for this machine nor a script; install it again"
 	case errors.Is(err, exec.ErrDot):
 		advice = "use an absolute path"
 	}

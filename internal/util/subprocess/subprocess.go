@@ -79,21 +79,15 @@ func run(ctx context.Context, j Job) (string, error) {
 	if ctx.Err() != nil {
 		return "", fmt.Errorf("%w before it started", ErrKilled)
 	}
-	cmd, err := buildCommand(j)
-	if err != nil {
-		return "", err
-	}
 	pipe, writeEnd, err := os.Pipe()
 	if err != nil {
 		return "", fmt.Errorf("create a pipe for the output: %w", err)
 	}
-	cmd.Stdout = writeEnd
-	cmd.Stderr = writeEnd
-	err = children.start(cmd)
+	cmd, err := start(j, writeEnd)
 	writeEnd.Close() // the program has its own copy
 	if err != nil {
 		pipe.Close()
-		return "", startError(j, err)
+		return "", err
 	}
 	output := readOutput(pipe)
 	resetOOMScore(cmd.Process.Pid)

@@ -52,7 +52,9 @@ func TestStartErrors(t *testing.T) {
 		"not executable":      {Job{Argv: []string{script(t, 0o644, "#!/bin/sh\n")}}, "chmod +x"},
 		"a directory":         {Job{Argv: []string{t.TempDir()}}, "cannot be executed"},
 		"missing interpreter": {Job{Argv: []string{script(t, 0o755, "#!/nowhere/python\n")}}, "interpreter"},
-		"no #! line":          {Job{Argv: []string{script(t, 0o755, "echo hello\n")}}, "#!/bin/sh"},
+		"empty file":          {Job{Argv: []string{script(t, 0o755, "")}}, "nor a script"},
+		"foreign binary":      {Job{Argv: []string{script(t, 0o755, "\x7fELF\x00\n")}}, "nor a script"},
+		"plain file":          {Job{Argv: []string{script(t, 0o644, "exit 0\n")}}, "chmod +x"},
 		"unknown user":        {Job{Argv: sh("true"), User: "quorate-nobody"}, `user "quorate-nobody"`},
 		"unknown UID":         {Job{Argv: sh("true"), User: "3999999999"}, `user "3999999999"`},
 		"NUL in an argument":  {Job{Argv: []string{"/bin/true", "a\x00b"}}, "invalid argument"},
@@ -67,6 +69,18 @@ func TestStartErrors(t *testing.T) {
 				t.Errorf("Run(%q) error = %q, want a single line", c.job.Argv, err)
 			}
 		})
+	}
+}
+
+func TestScriptWithoutInterpreter(t *testing.T) {
+	for _, head := range []string{"", "\n#!/bin/bash\n", "#!\n", "\ufeff#!/bin/sh\n"} {
+		program := script(t, 0o755, head+`read -r line; echo "$1 $line $KEY"; exit 3`)
+		job := Job{Argv: []string{program, "a b"}, Stdin: []byte("input\n"), Env: []string{"KEY=value"}}
+		output, err := Run(t.Context(), job)
+		if err == nil || err.Error() != "exit status 3" || !strings.HasSuffix(output, "a b input value\n") {
+			t.Errorf("Run(script that starts with %q) = %q, %v; want its argument, input and variable, and exit status 3",
+				head, output, err)
+		}
 	}
 }
 
