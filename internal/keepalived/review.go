@@ -97,12 +97,29 @@ func (t *translation) reportPauseTolerance() {
 	if t.isStandalone() || tolerated < 2*config.DefaultLease {
 		return
 	}
-	const maxSuggestedLease = 30 * time.Second
+	advice := "No setting keeps that tolerance"
+	if ways := waysToTolerate(tolerated); len(ways) > 0 {
+		advice = "To keep that tolerance, " + strings.Join(ways, ", or ")
+	}
+	if slices.ContainsFunc(instances, func(o *instance) bool { return o.Interval != in.Interval }) {
+		advice += ". Instances with a longer advert_int tolerated longer pauses"
+	}
 	t.addFinding(cmp.Or(in.byKeyword["advert_int"], in.stmt).pos, Changed, "advert_int",
 		"keepalived tolerated pauses of about %s, for example of a VM, but quorate fails over after %s and resets open "+
-			"connections. To keep that tolerance, either set lease: %s on every node (slower failover; may need a longer "+
-			"vrrp.interval), or set keep_connections_on_failover: 5s on the group (never for a database primary). "+
-			"See docs/failover.md",
-		config.FormatDuration(tolerated), config.FormatDuration(config.DefaultLease),
-		config.FormatDuration(min(tolerated, maxSuggestedLease)))
+			"connections. %s. See docs/failover.md",
+		config.FormatDuration(tolerated), config.FormatDuration(config.DefaultLease), advice)
+}
+
+// waysToTolerate returns the settings with which connections survive a pause of the owner. It omits
+// a setting whose value would exceed the limit of its key.
+func waysToTolerate(pause time.Duration) (ways []string) {
+	if lease, ok := config.LeaseForPause(pause); ok {
+		ways = append(ways, "set lease: "+config.FormatDuration(lease)+
+			" on every node (slower failover; may need a longer vrrp.interval)")
+	}
+	if keep, ok := config.KeepOnFailoverForPause(pause); ok {
+		ways = append(ways, "set keep_connections_on_failover: "+config.FormatDuration(keep)+
+			" on the group (never for a database primary)")
+	}
+	return ways
 }
