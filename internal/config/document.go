@@ -300,7 +300,7 @@ func groupWarnings(g fsm.Group) []Problem {
 // WorstFailover). It is used to find advert intervals that would let a VRRP backup outside the
 // cluster claim a group during a failover. Zero disables that check.
 func CheckDocument(cfg *Config, doc fsm.Document, links []Link, worstFailover time.Duration) []Problem {
-	h := &hostChecker{cfg: cfg, links: WithoutVIPs(doc, links)}
+	h := &hostChecker{cfg: cfg, links: WithoutVIPs(doc, links), groups: doc.Groups}
 	used := map[virtualRouterKey]string{}
 	for _, g := range doc.Groups {
 		// This host never owns the group, so it needs no interface for it.

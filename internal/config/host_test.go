@@ -342,6 +342,8 @@ func TestRouteConflictsWithHost(t *testing.T) {
 	eth0 := link("eth0", "10.0.0.1/24")
 	eth0.Routes = []fsm.Route{
 		{To: p("10.0.0.0/24"), Table: 254},
+		{To: p("10.8.0.0/16"), Table: 254}, // the prefix route of another group's VIP
+		{To: p("10.7.0.0/16"), Table: 254},
 		{To: p("0.0.0.0/0"), Via: netip.MustParseAddr("10.0.0.254"), Table: 254},
 		{To: p("2001:db8::/32"), Via: netip.MustParseAddr("fe80::1"), Table: 254, Metric: 1024},
 	}
@@ -349,6 +351,9 @@ func TestRouteConflictsWithHost(t *testing.T) {
 	lo.Rules = []fsm.Rule{{From: p("10.0.0.200/32"), Table: 7, Priority: 100}}
 	for _, tt := range []struct{ group, want string }{
 		{"routes: [{to: default, via: 10.0.0.254}]", "conflicts with an existing route on this host,"},
+		{"routes: [{to: 10.0.0.0/24, interface: eth0, source: 10.0.0.200}]", ""},
+		{"routes: [{to: 10.8.0.0/16, interface: eth0, source: 10.0.0.200}]", ""},
+		{"routes: [{to: 10.7.0.0/16, interface: eth0}]", "conflicts with an existing route on this host,"},
 		{"routes: [{to: default, via: 10.0.0.254, metric: 5}]", ""},
 		{"routes: [{to: default, via: 10.0.0.254, table: 7}]", ""},
 		{"routes: [{to: '2001:db8::/32', via: 'fe80::2', interface: eth0}]",
@@ -362,7 +367,7 @@ func TestRouteConflictsWithHost(t *testing.T) {
 	} {
 		doc, locate, err := ParseDocumentWithPositions(t.Context(), "d.yaml",
 			[]byte("vips:\n  web:\n    addresses: [10.0.0.200/16, '2001:db8::1/128']\n    interface: eth0\n    "+
-				tt.group+"\n"))
+				tt.group+"\n  db: {addresses: [10.8.0.200/16], interface: eth0}\n"))
 		must.Do(t, err)
 		got := ""
 		for _, p := range CheckDocument(&Config{}, doc, []Link{lo, eth0}, 0) {

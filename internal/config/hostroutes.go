@@ -117,7 +117,7 @@ func (h *hostChecker) checkRoute(g fsm.Group, r fsm.Route) {
 		for _, own := range l.Routes {
 			haveRoutes = true
 			if own.To == r.To && cmp.Or(own.Table, tableMain) == cmp.Or(r.Table, tableMain) &&
-				effectiveMetric(own) == effectiveMetric(r) {
+				effectiveMetric(own) == effectiveMetric(r) && !h.isPrefixRoute(own) {
 				h.add(routePath(g.Name, r), "conflicts with an existing route on this host, "+own.String(), "",
 					"use another metric or table, or remove the route from the host's network configuration")
 				return
@@ -142,6 +142,23 @@ func (h *hostChecker) checkRoute(g fsm.Group, r fsm.Route) {
 			"correct the next hop or the host's prefix length ("+h.listNetworks()+
 				"), or add onlink: true if the next hop is directly connected")
 	}
+}
+
+// isPrefixRoute reports whether r is the direct route to the subnet of a VIP or of one of the host's
+// addresses. The daemon adds a group's route beside such a route (see kernel.Kernel.AddRoutes).
+func (h *hostChecker) isPrefixRoute(r fsm.Route) bool {
+	const ipv6PrefixMetric = 256
+	if r.Via.IsValid() || r.To.Addr().Is6() && r.Metric != ipv6PrefixMetric {
+		return false
+	}
+	for _, l := range h.links {
+		if slices.ContainsFunc(l.Addresses, func(a LinkAddress) bool { return a.Prefix.Masked() == r.To }) {
+			return true
+		}
+	}
+	return slices.ContainsFunc(h.groups, func(g fsm.Group) bool {
+		return slices.ContainsFunc(g.Addresses, func(p netip.Prefix) bool { return p.Masked() == r.To })
+	})
 }
 
 // effectiveMetric returns the metric of r after applying the kernel's default.

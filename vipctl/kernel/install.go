@@ -42,7 +42,7 @@ import (
 //
 // It is an error if an address already exists and is not managed (see ManagedAddresses). A managed
 // address with a different prefix length, label or scope predates a configuration change, and is
-// replaced.
+// replaced. So is one that is the primary address of its subnet in place of an earlier one in addrs.
 //
 // The error wraps ErrNoLink if an interface does not exist.
 func (k *Kernel) AddAddresses(addrs []vipctl.Address, lifetime time.Duration) error {
@@ -72,14 +72,16 @@ func (k *Kernel) RenewAddresses(s *Snapshot, addrs []vipctl.Address, lifetime ti
 
 // An addPlan holds the changes that one call to AddAddresses is about to make.
 type addPlan struct {
-	snapshot    *Snapshot
-	renewed     []vipctl.Address
-	missing     []vipctl.Address // addresses that do not exist yet
-	renewBatch  rtnetlink.Batch
-	addBatch    rtnetlink.Batch
-	stale       []address // managed addresses with wrong settings, removed first
-	promote     map[string]bool
-	newNetworks map[linkNetwork]bool // networks that get their first IPv4 address in this call
+	snapshot     *Snapshot
+	renewed      []vipctl.Address
+	missing      []vipctl.Address // addresses that do not exist yet
+	renewBatch   rtnetlink.Batch
+	addBatch     rtnetlink.Batch
+	stale        []address           // managed addresses with wrong settings, removed first
+	placeholders []address           // keep the stale IPv4 addresses on the host until they are added again
+	displaced    map[netip.Addr]bool // see findDisplaced
+	promote      map[string]bool
+	newNetworks  map[linkNetwork]bool // networks that get their first IPv4 address in this call
 }
 
 // A linkNetwork is an IP network on a named interface.
@@ -90,6 +92,7 @@ type linkNetwork struct {
 
 func (k *Kernel) addAddresses(s *Snapshot, addrs []vipctl.Address, lifetime time.Duration) error {
 	p := &addPlan{snapshot: s, promote: map[string]bool{}, newNetworks: map[linkNetwork]bool{}}
+	p.displaced = s.findDisplaced(addrs)
 	for _, a := range addrs {
 		if err := p.planAddress(a, lifetime); err != nil {
 			return p.explainError(a, err)
@@ -100,6 +103,14 @@ func (k *Kernel) addAddresses(s *Snapshot, addrs []vipctl.Address, lifetime time
 			return err
 		}
 	}
+	placeholders := k.addPlaceholders(p.placeholders)
+	err := k.applyPlan(p, addrs, lifetime)
+	return errors.Join(err, k.deleteAddresses(s, placeholders))
+}
+
+// applyPlan makes the changes that p holds for addrs.
+func (k *Kernel) applyPlan(p *addPlan, addrs []vipctl.Address, lifetime time.Duration) error {
+	s := p.snapshot
 	if err := k.deleteAddresses(s, p.stale); err != nil {
 		return err
 	}
@@ -113,9 +124,11 @@ func (k *Kernel) addAddresses(s *Snapshot, addrs []vipctl.Address, lifetime time
 	if err := k.renewPrefixRoutes(s, addrs, lifetime); err != nil {
 		return errors.Join(err, k.rollBack(p, results))
 	}
+	withdrawn := k.findWithdrawnPrefixRoutes(s, addrs)
 	for _, a := range addrs {
 		k.recordAdded(s, a)
 	}
+	k.deletePrefixRoutes(s, withdrawn)
 	k.restoreHostRoutes()
 	return nil
 }
@@ -176,7 +189,7 @@ func (k *Kernel) rollBack(p *addPlan, results []error) error {
 	var toDelete []address
 	var addrs []vipctl.Address
 	for i, a := range p.missing {
-		if results[i] == nil || errors.Is(results[i], rtnetlink.ErrUnanswered) {
+		if mayHaveSucceeded(results[i]) {
 			toDelete = append(toDelete, address{index: p.snapshot.linkStates[a.Link].Index, prefix: a.Prefix})
 			addrs = append(addrs, a)
 		}
@@ -190,10 +203,13 @@ func (k *Kernel) rollBack(p *addPlan, results []error) error {
 	return nil
 }
 
+// mayHaveSucceeded reports whether the kernel may have executed a request with the result err.
+func mayHaveSucceeded(err error) bool { return err == nil || errors.Is(err, rtnetlink.ErrUnanswered) }
+
 // recordAdded records that this Kernel added a. The caller must hold k.configMu.
 func (k *Kernel) recordAdded(s *Snapshot, a vipctl.Address) {
 	index := s.linkStates[a.Link].Index
-	k.added[identityKey(index, a.Prefix.Addr())] = addedAddr{index, a.Link}
+	k.added[identityKey(index, a.Prefix.Addr())] = addedAddr{index, a.Link, a.Spec.NoPrefixRoute}
 }
 
 // forgetAdded deletes the record of an address that is gone from its interface. The caller must
@@ -231,10 +247,13 @@ func (p *addPlan) planAddress(a vipctl.Address, lifetime time.Duration) error {
 		switch {
 		case !p.snapshot.isManaged(have):
 			return errors.New(p.snapshot.foreignReason(have))
-		case p.snapshot.matchesSpec(have, a, d):
+		case p.snapshot.matchesSpec(have, a, d) && !p.displaced[have.addr()]:
 			old = &have
 		default:
 			p.stale = append(p.stale, have)
+			if have.addr().Is4() {
+				p.placeholders = append(p.placeholders, newPlaceholder(have, want, lifetime))
+			}
 			// A /32 has no secondaries. Do not ask for the sysctl, which a container cannot set.
 			if have.addr().Is4() && !have.prefix.IsSingleIP() && have.flags&unix.IFA_F_SECONDARY == 0 {
 				p.promote[a.Link] = true

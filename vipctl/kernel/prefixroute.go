@@ -24,11 +24,47 @@ import (
 
 // prefixRouteMetric is the metric of the route to an IPv6 VIP's prefix. The kernel's own prefix
 // routes have 256, so they stay separate from this route and take precedence over it.
-const prefixRouteMetric = 257
+const prefixRouteMetric = kernelPrefixMetric + 1
+
+const kernelPrefixMetric = 256 // IP6_RT_PRIO_ADDRCONF in include/uapi/linux/ipv6_route.h
 
 // prefixRoute returns the route to the prefix p on the interface with the given index.
 func prefixRoute(index int, p netip.Prefix) route {
 	return route{key: routeKey{to: p.Masked(), table: unix.RT_TABLE_MAIN, metric: prefixRouteMetric}, device: index}
+}
+
+// isPrefixRoute reports whether r is the route to an IPv6 VIP's prefix, and not a group's route.
+func (r route) isPrefixRoute() bool {
+	return r.key.to.Addr().Is6() && r == prefixRoute(r.device, r.key.to)
+}
+
+// avoidPrefixMetrics returns the key under which to install a group's route that has no next hop.
+// IPv6 allows only one such route for each key and interface. If the group's route took the metric
+// of a prefix route, it would fail, or keep that route from being added and leave the host without
+// one after the release. It therefore gets the adjacent metric.
+func avoidPrefixMetrics(key routeKey) routeKey {
+	if !key.to.Addr().Is6() || key.to.Bits() == 0 || key.table != unix.RT_TABLE_MAIN {
+		return key
+	}
+	switch key.metric {
+	case kernelPrefixMetric:
+		key.metric--
+	case prefixRouteMetric:
+		key.metric++
+	}
+	return key
+}
+
+// mayJoinPrefixRoute reports whether r leads to the subnet of an address on this host, and can have
+// the same key as the subnet's prefix route. The kernel then keeps both routes, and deleting r by
+// its protocol leaves the other. IPv4 prefers r. IPv6 prefers the older one, and would merge r with
+// a route that has a next hop, so only the metrics of prefix routes qualify.
+func (s *Snapshot) mayJoinPrefixRoute(r route) bool {
+	hasPrefixMetric := r.key.metric == kernelPrefixMetric || r.key.metric == prefixRouteMetric
+	if r.key.to.Addr().Is6() && !(hasPrefixMetric && r.via.IsValid()) {
+		return false
+	}
+	return slices.ContainsFunc(s.addresses, func(a address) bool { return a.prefix.Masked() == r.key.to })
 }
 
 // needsIPv6PrefixRoute reports whether a is an IPv6 VIP that must provide the route to its prefix.
@@ -75,7 +111,20 @@ func (k *Kernel) renewPrefixRoutes(s *Snapshot, addrs []vipctl.Address, lifetime
 	return nil
 }
 
-// deletePrefixRoutes deletes the routes to the IPv6 prefixes in which no VIP remains once the given
+// findWithdrawnPrefixRoutes returns the existing IPv6 VIPs among addrs that may have provided a
+// route so far, but now have NoPrefixRoute set. The caller must hold k.configMu.
+func (k *Kernel) findWithdrawnPrefixRoutes(s *Snapshot, addrs []vipctl.Address) (withdrawn []address) {
+	for _, a := range addrs {
+		index := s.linkStates[a.Link].Index
+		addr := a.Prefix.Addr()
+		if addr.Is6() && a.Spec.NoPrefixRoute && !k.added[identityKey(index, addr)].noPrefixRoute {
+			withdrawn = append(withdrawn, s.entriesOn(index, addr)...)
+		}
+	}
+	return withdrawn
+}
+
+// deletePrefixRoutes deletes the routes to the IPv6 prefixes that no VIP provides once the given
 // addresses are removed from s. It ignores errors: most prefixes have no such route, and a route
 // that stays expires soon. The caller must hold k.configMu.
 func (k *Kernel) deletePrefixRoutes(s *Snapshot, removed []address) {
@@ -91,7 +140,7 @@ func (k *Kernel) deletePrefixRoutes(s *Snapshot, removed []address) {
 		return
 	}
 	for _, a := range s.addresses {
-		if !isRemoved[a.key()] && s.isMarked(a) {
+		if !isRemoved[a.key()] && s.isMarked(a) && !k.added[identityKey(a.index, a.addr())].noPrefixRoute {
 			delete(unused, prefixRoute(a.index, a.prefix))
 		}
 	}

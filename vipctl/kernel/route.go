@@ -16,14 +16,23 @@ import (
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
-// A routeKey identifies a route. The kernel has at most one managed route per key.
+// A routeKey identifies a route. The groups have at most one route per key, but the prefix route of
+// an address may have the same one.
 type routeKey struct {
 	to            netip.Prefix
 	table, metric uint32
 }
 
-// newRouteKey returns the key of r, with the kernel's defaults for an unset table or metric.
+// newRouteKey returns the key under which r is installed.
 func newRouteKey(r fsm.Route) routeKey {
+	if r.Via.IsValid() {
+		return configuredKey(r)
+	}
+	return avoidPrefixMetrics(configuredKey(r))
+}
+
+// configuredKey returns the key of r, with the kernel's defaults for an unset table or metric.
+func configuredKey(r fsm.Route) routeKey {
 	key := routeKey{to: r.To.Masked(), table: cmp.Or(r.Table, unix.RT_TABLE_MAIN), metric: r.Metric}
 	if key.metric == 0 && r.To.Addr().Is6() {
 		key.metric = ip6DefaultMetric
@@ -191,10 +200,25 @@ func (s *Snapshot) hasRoute(r fsm.Route, addrs []vipctl.Address) bool {
 	return err == nil && slices.Contains(s.routes, want)
 }
 
+// findGroupRoutes returns the managed routes in all that were installed for r, with any settings.
+// Earlier releases installed every route under its configured key.
+func findGroupRoutes(all []route, r fsm.Route) (found []route) {
+	installed, configured := newRouteKey(r), configuredKey(r)
+	for _, have := range all {
+		if (have.key == installed || have.key == configured) && !have.isPrefixRoute() {
+			found = append(found, have)
+		}
+	}
+	return found
+}
+
 // AddRoutes adds routes in order. The call is all or nothing: on error, the routes that it added
 // are removed again in reverse order. Existing routes are left unchanged, except that a managed
 // route with a different next hop, interface or source is replaced. A route of the host with the
 // same destination, metric and table is left alone and causes an error.
+//
+// The prefix route of an address is no obstacle, and stays in place. An IPv4 route is added in front
+// of it. An IPv6 route without a next hop gets the metric 255 instead of 256, and 258 instead of 257.
 //
 // A route's Source must already be an address of the host. addrs holds the group's VIPs, which
 // determine the interface for a next hop outside the host's own networks.
@@ -220,19 +244,20 @@ func (k *Kernel) AddRoutes(routes []fsm.Route, addrs []vipctl.Address) error {
 		if slices.Contains(s.routes, want) {
 			continue
 		}
+		// NLM_F_REPLACE could replace a prefix route with the same key instead.
+		if err := deleteEntries(k, findGroupRoutes(s.routes, r)); err != nil {
+			return errors.Join(err, deleteEntries(k, added))
+		}
 		flags := uint16(unix.NLM_F_CREATE | unix.NLM_F_EXCL)
-		replaces := slices.ContainsFunc(s.routes, func(h route) bool { return h.key == want.key })
-		if replaces {
-			flags = unix.NLM_F_CREATE | unix.NLM_F_REPLACE
+		if s.mayJoinPrefixRoute(want) {
+			flags = unix.NLM_F_CREATE
 		}
-		if err := want.request(k, unix.RTM_NEWROUTE, flags); err != nil {
-			if errors.Is(err, rtnetlink.ErrUnanswered) {
-				added = append(added, want)
-			}
-			return errors.Join(routeError(r, err), deleteEntries(k, added))
-		}
-		if !replaces {
+		err = want.request(k, unix.RTM_NEWROUTE, flags)
+		if mayHaveSucceeded(err) {
 			added = append(added, want)
+		}
+		if err != nil {
+			return errors.Join(routeError(r, err), deleteEntries(k, added))
 		}
 	}
 	return nil
@@ -267,10 +292,7 @@ func (k *Kernel) RemoveRoutes(routes []fsm.Route) error {
 	return deleteUntilGone(k, func() (found []route, err error) {
 		have, err := k.routes()
 		for _, r := range routes {
-			key := newRouteKey(r)
-			if i := slices.IndexFunc(have, func(h route) bool { return h.key == key }); i >= 0 {
-				found = append(found, have[i])
-			}
+			found = append(found, findGroupRoutes(have, r)...)
 		}
 		return found, err
 	})

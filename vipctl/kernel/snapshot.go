@@ -1,6 +1,7 @@
 package kernel
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -155,8 +156,7 @@ func (s *Snapshot) matchesSpec(have address, a vipctl.Address, d *linkState) boo
 	if a.Prefix.Addr().Is6() {
 		return true
 	}
-	wrongLabel := a.Spec.Label != "" && have.label != a.Spec.Label
-	if have.scope != kernelScope(a.Spec.Scope) || wrongLabel {
+	if have.scope != kernelScope(a.Spec.Scope) || have.label != cmp.Or(a.Spec.Label, d.Name) {
 		return false
 	}
 	if have.flags&unix.IFA_F_NOPREFIXROUTE == 0 {
@@ -220,12 +220,17 @@ func (s *Snapshot) isInstalled(a vipctl.Address) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	entries := s.entriesOn(d.Index, a.Prefix.Addr())
-	if len(entries) != 1 || !s.isManaged(entries[0]) || !s.matchesSpec(entries[0], a, d) {
+	if !s.hasAddress(a, d) {
 		return false, nil
 	}
 	lacksRoute, err := s.lacksPrefixRoute(a, d)
 	return !lacksRoute, err
+}
+
+// hasAddress is like isInstalled for the interface d, but ignores the route.
+func (s *Snapshot) hasAddress(a vipctl.Address, d *linkState) bool {
+	entries := s.entriesOn(d.Index, a.Prefix.Addr())
+	return len(entries) == 1 && s.isManaged(entries[0]) && s.matchesSpec(entries[0], a, d)
 }
 
 // linkIndex returns the index of the named interface. The error wraps ErrNoLink if the interface

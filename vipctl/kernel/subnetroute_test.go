@@ -1,0 +1,153 @@
+package kernel
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/nstest"
+	"github.com/quorate/quorate/vipctl"
+)
+
+// listRoutes returns the routes of all tables to a subnet, without their remaining lifetimes.
+func listRoutes(t *testing.T, host *nstest.Host, vip vipctl.Address) string {
+	t.Helper()
+	family := "-6"
+	if vip.Prefix.Addr().Is4() {
+		family = "-4"
+	}
+	routes := runIP(t, host, fmt.Sprint(family, " route show table all exact ", vip.Prefix.Masked()))
+	return expiresPattern.ReplaceAllString(routes, "expires")
+}
+
+// routesToSubnet returns the forms of a group's route to the subnet of vip.
+func routesToSubnet(vip vipctl.Address) (all []fsm.Route) {
+	addr := vip.Prefix.Addr()
+	for _, r := range []fsm.Route{{}, {Source: addr}, {Via: addr.Next()}} {
+		r.To = vip.Prefix.Masked()
+		r.Interface = vip.Link
+		for _, r.Metric = range []uint32{0, permanentMetric, kernelPrefixMetric, prefixRouteMetric} {
+			all = append(all, r)
+		}
+		r.Metric = 0
+		r.Table = 100
+		all = append(all, r)
+	}
+	return all
+}
+
+// TestRouteToSubnetOfVIP checks that a group's route can be added, kept and removed beside the prefix
+// route of a VIP or of the host, which must stay as it is.
+func TestRouteToSubnetOfVIP(t *testing.T) {
+	for _, hostInSubnet := range []bool{false, true} {
+		k, host, _ := newLAN(t)
+		if hostInSubnet {
+			addHostAddrs(t, host, "1")
+		}
+		for _, vip := range []vipctl.Address{
+			{Link: "eth0", Prefix: vip4}, permanentOn("eth0", vip4), {Link: "eth0", Prefix: vip6},
+		} {
+			withoutVIP := listRoutes(t, host, vip)
+			addAddrs(t, k, vip)
+			host.WaitForIPv6(t)
+			for _, r := range routesToSubnet(vip) {
+				checkRouteBesidePrefixRoute(t, k, host, vip, r)
+			}
+			remove(t, k, vip.Prefix)
+			if got := listRoutes(t, host, vip); got != withoutVIP {
+				t.Errorf("routes after the removal of %s:\n%swant:\n%s", vip.Prefix, got, withoutVIP)
+			}
+		}
+	}
+}
+
+func checkRouteBesidePrefixRoute(t *testing.T, k *Kernel, host *nstest.Host, vip vipctl.Address, r fsm.Route) {
+	t.Helper()
+	routes := []fsm.Route{r}
+	prefixOnly := listRoutes(t, host, vip)
+	if err := k.AddRoutes(routes, nil); err != nil { // without addrs, as for the VIP of another group
+		t.Fatalf("AddRoutes(%v) beside %q = %v, want nil", r, prefixOnly, err)
+	}
+	both := listRoutes(t, host, vip)
+	if !strings.Contains(both, prefixOnly) || strings.Count(both, "\n") != 2 {
+		t.Errorf("routes after AddRoutes(%v):\n%swant that route and:\n%s", r, both, prefixOnly)
+	}
+	restarted := open(t, host)
+	addAddrs(t, restarted, vip) // renews the lifetimes
+	must.Do(t, restarted.AddRoutes(routes, nil))
+	missing := must.Get(snapshot(t, restarted).FindMissing([]vipctl.Address{vip}, routes, nil))(t)
+	if got := listRoutes(t, host, vip); got != both || !missing.Empty() {
+		t.Errorf("after a restart and a renewal with %v, FindMissing() = %+v, and the routes are:\n%s"+
+			"want nothing missing, and:\n%s", r, missing, got, both)
+	}
+	must.Do(t, restarted.RemoveRoutes(routes))
+	if got := listRoutes(t, host, vip); got != prefixOnly {
+		t.Errorf("routes after RemoveRoutes(%v):\n%swant:\n%s", r, got, prefixOnly)
+	}
+}
+
+// TestPrefixRouteArrivesLater checks that a group's route does not keep the host from getting its own
+// prefix route, and that the group's source address applies until the route is removed.
+func TestPrefixRouteArrivesLater(t *testing.T) {
+	k, host, _ := newLAN(t)
+	at := []vipctl.Address{{Link: "eth0", Prefix: vip4}, {Link: "eth0", Prefix: vip6}}
+	routes := []fsm.Route{
+		{To: vip4.Masked(), Interface: "eth0", Source: vip4.Addr()},
+		{To: vip6.Masked(), Interface: "eth0", Source: vip6.Addr(), Metric: kernelPrefixMetric},
+	}
+	addAddrs(t, k, at...)
+	host.WaitForIPv6(t)
+	must.Do(t, k.AddRoutes(routes, at))
+	addHostAddrs(t, host, "1")
+	addAddrs(t, k, at...)
+	for _, vip := range vips {
+		want := fmt.Sprintf("src %s ", vip.Addr())
+		if got := runIP(t, host, "route get "+vip.Addr().Next().String()); !strings.Contains(got, want) {
+			t.Errorf("route to a neighbour of %s = %q, want %q", vip, got, want)
+		}
+	}
+	must.Do(t, k.RemoveRoutes(routes))
+	must.Do(t, k.RemoveAddresses(at))
+	checkOnLink(t, k, host, true)
+}
+
+// TestNoPrefixRouteTakesEffectAtOnce checks that the route to an IPv6 subnet goes with the last VIP
+// that provides it, and does not wait for its lifetime to end.
+func TestNoPrefixRouteTakesEffectAtOnce(t *testing.T) {
+	k, host, _ := newLAN(t)
+	at := []vipctl.Address{{Link: "eth0", Prefix: vip6}, {Link: "eth0", Prefix: pfx("2001:db8::201/64")}}
+	addAddrs(t, k, at...)
+	for i, wantRoute := range []bool{true, false} {
+		at[i].Spec.NoPrefixRoute = true
+		addAddrs(t, k, at[i])
+		if got := listRoutes(t, host, at[i]); (got != "") != wantRoute {
+			t.Errorf("routes with NoPrefixRoute on %d of 2 VIPs = %q, want a route = %t", i+1, got, wantRoute)
+		}
+	}
+}
+
+// TestReplacedAddressKeepsRoutes checks that a VIP never leaves the host when its settings change.
+// The kernel would delete the route along with its source address.
+func TestReplacedAddressKeepsRoutes(t *testing.T) {
+	k, _, _ := newLAN(t)
+	routes := []fsm.Route{{To: pfx("203.0.113.0/24"), Interface: "eth0", Source: vip4.Addr()}}
+	add(t, k, vip4, long)
+	must.Do(t, k.AddRoutes(routes, nil))
+	for _, vip := range []vipctl.Address{
+		{Link: "eth0", Prefix: vip4, Spec: fsm.AddressSpec{Label: "eth0:web"}},
+		{Link: "eth0", Prefix: vip4},
+		{Link: "eth0", Prefix: pfx("192.0.2.200/32")},
+		{Link: "eth0", Prefix: pfx("192.0.2.200/31"), Spec: fsm.AddressSpec{Scope: fsm.ScopeLink}},
+	} {
+		at := []vipctl.Address{vip}
+		if before := must.Get(snapshot(t, k).FindMissing(at, nil, nil))(t); before.Empty() {
+			t.Errorf("FindMissing(%s, %+v) before the change is empty, want the address", vip.Prefix, vip.Spec)
+		}
+		addAddrs(t, k, vip)
+		if after := must.Get(snapshot(t, k).FindMissing(at, routes, nil))(t); !after.Empty() {
+			t.Errorf("FindMissing(%s, %+v) after the change = %+v, want nothing", vip.Prefix, vip.Spec, after)
+		}
+	}
+}
