@@ -34,30 +34,20 @@ func (h Host) Install(res core.Resources, lifetime time.Duration) error {
 }
 
 func (h Host) installRoutesAndRules(res core.Resources) error {
-	if routes := filterByType[fsm.Route](res.RoutesAndRules); len(routes) > 0 {
+	if routes := core.FilterByType[fsm.Route](res.RoutesAndRules); len(routes) > 0 {
 		if err := h.AddRoutes(routes, h.macs.locate(res.Addrs)); err != nil {
 			return err
 		}
 	}
-	return h.AddRules(filterByType[fsm.Rule](res.RoutesAndRules))
-}
-
-// filterByType returns the items of type T, that is, either the routes or the rules.
-func filterByType[T any](items []core.RouteOrRule) (all []T) {
-	for _, c := range items {
-		if v, ok := c.(T); ok {
-			all = append(all, v)
-		}
-	}
-	return all
+	return h.AddRules(core.FilterByType[fsm.Rule](res.RoutesAndRules))
 }
 
 // Remove removes the resources in the reverse order of installation. It continues after an error
 // and returns all errors joined.
 func (h Host) Remove(res core.Resources) error {
 	h.lan.SetHeld(res.Addrs, false)
-	errs := []error{h.RemoveRules(filterByType[fsm.Rule](res.RoutesAndRules)),
-		h.RemoveRoutes(filterByType[fsm.Route](res.RoutesAndRules))}
+	errs := []error{h.RemoveRules(core.FilterByType[fsm.Rule](res.RoutesAndRules)),
+		h.RemoveRoutes(core.FilterByType[fsm.Route](res.RoutesAndRules))}
 	if len(res.Addrs) > 0 {
 		errs = append(errs, h.macs.removeAddresses(res.Addrs, h.RemoveAddresses))
 	}
@@ -152,8 +142,8 @@ func toAddresses(found []kernel.InterfaceAddress) (out []vipctl.Address) {
 // findMissing returns the resources that are absent from the host or differ from the desired state.
 // actual lists the addresses of res, in the same order, with the interfaces that really carry them.
 func findMissing(v *kernel.Snapshot, res core.Resources, actual []vipctl.Address) (core.Resources, error) {
-	d, err := v.FindMissing(actual, filterByType[fsm.Route](res.RoutesAndRules),
-		filterByType[fsm.Rule](res.RoutesAndRules))
+	d, err := v.FindMissing(actual, core.FilterByType[fsm.Route](res.RoutesAndRules),
+		core.FilterByType[fsm.Rule](res.RoutesAndRules))
 	missing := core.Resources{RoutesAndRules: core.RoutesAndRules(&fsm.Group{Routes: d.Routes, Rules: d.Rules})}
 	if err != nil || len(d.Addresses) == 0 {
 		return missing, err

@@ -36,6 +36,16 @@ func RoutesAndRules(def *fsm.Group) (all []RouteOrRule) {
 	return all
 }
 
+// FilterByType returns the items of type T, that is, either the routes or the rules.
+func FilterByType[T any](items []RouteOrRule) (all []T) {
+	for _, c := range items {
+		if v, ok := c.(T); ok {
+			all = append(all, v)
+		}
+	}
+	return all
+}
+
 // AddressOnLink returns the group's VIP p on the given interface, with its configured settings.
 func AddressOnLink(def fsm.Group, link string, p netip.Prefix) vipctl.Address {
 	spec := def.AddressSettings(p.Addr())
@@ -85,19 +95,31 @@ func IfFuture(now, at election.Instant) election.Instant {
 }
 
 // PartitionAddrs splits addrs into those that the group keeps under its new definition and those
-// that it loses. An address whose settings change on the same interface is kept, and returned with
-// the new settings.
+// that it loses. An address whose prefix length or settings change on the same interface is kept,
+// and returned with the new ones.
 func PartitionAddrs(addrs []vipctl.Address, def fsm.Group) (kept, removed []vipctl.Address) {
-	for _, p := range addrs {
-		spec := AddressOnLink(def, p.Link, p.Prefix).Spec
-		if slices.Contains(def.Addresses, p.Prefix) && spec.Interface == p.Spec.Interface {
-			p.Spec = spec
-			kept = append(kept, p)
+	for _, old := range addrs {
+		if updated, ok := updateAddress(old, def); ok {
+			kept = append(kept, updated)
 		} else {
-			removed = append(removed, p)
+			removed = append(removed, old)
 		}
 	}
 	return kept, removed
+}
+
+// updateAddress returns old as def configures it. ok is false if def lacks the address, or may
+// assign it to another interface.
+func updateAddress(old vipctl.Address, def fsm.Group) (updated vipctl.Address, ok bool) {
+	addr := old.Prefix.Addr()
+	prefix, found := slicesx.Find(def.Addresses, func(p netip.Prefix) bool { return p.Addr() == addr })
+	if !found {
+		return updated, false
+	}
+	updated = AddressOnLink(def, old.Link, prefix)
+	// The configured interface name is part of a link-local address's identity.
+	namesCurrentLink := def.InterfaceOf(addr) == old.Link && !fsm.IsIPv6LinkLocal(addr)
+	return updated, updated.Spec.Interface == old.Spec.Interface || namesCurrentLink
 }
 
 // OtherNodeOwnsAny reports whether a group that is assigned to another node contains one of addrs.

@@ -1,6 +1,7 @@
 package groups
 
 import (
+	"net/netip"
 	"slices"
 
 	"github.com/quorate/quorate/fsm"
@@ -44,8 +45,8 @@ type installState struct {
 	// listed as soon as their installation is requested.
 	bound          []vipctl.Address
 	routesAndRules []core.RouteOrRule // installed along with the addresses
-	// obsoleteRoutesAndRules lists routes and rules that the group no longer needs and that have
-	// yet to be removed.
+	// obsoleteRoutesAndRules lists routes and rules that have yet to be removed, because the group no
+	// longer needs them or must add them again (see displacedRules).
 	obsoleteRoutesAndRules []core.RouteOrRule
 	// Sequence number of the last install (core.Ensure) or conflict probe (core.Probe) request for
 	// the whole group, used to recognize its result.
@@ -109,16 +110,52 @@ func routesAndRulesFor(def *fsm.Group, addrs []vipctl.Address) []core.RouteOrRul
 // the group's configuration. It reports whether they have changed, in which case the caller must
 // apply them to the host.
 func (g *group) syncRoutesAndRules(addrs []vipctl.Address) bool {
-	want := routesAndRulesFor(g.def, addrs)
+	want := slices.DeleteFunc(routesAndRulesFor(g.def, addrs), func(c core.RouteOrRule) bool {
+		// A route that is already installed reaches its next hop without the new VIP.
+		return awaitsSubnet(c, g.def, addrs) && !slices.Contains(g.installed.routesAndRules, c)
+	})
 	if slices.Equal(g.installed.routesAndRules, want) {
 		return false
 	}
 	// Routes and rules that are no longer wanted are removed by the next call to refresh.
 	obsolete := g.excludeUsedByOthers(slicesx.Difference(g.installed.routesAndRules, want))
 	obsolete = slices.Concat(g.installed.obsoleteRoutesAndRules, obsolete)
-	g.installed.obsoleteRoutesAndRules = slicesx.Difference(obsolete, want)
+	g.installed.obsoleteRoutesAndRules = slices.Concat(slicesx.Difference(obsolete, want),
+		displacedRules(g.installed.routesAndRules, want))
 	g.installed.routesAndRules = want
 	return true
+}
+
+// awaitsSubnet reports whether c is a route whose next hop is in the subnet of a VIP of the group,
+// but not in that of one among the installed addrs.
+func awaitsSubnet(c core.RouteOrRule, def *fsm.Group, addrs []vipctl.Address) bool {
+	r, ok := c.(fsm.Route)
+	if !ok || r.OnLink {
+		return false
+	}
+	return slices.ContainsFunc(def.Addresses, func(p netip.Prefix) bool { return p.Contains(r.Via) }) &&
+		!slices.ContainsFunc(addrs, func(a vipctl.Address) bool { return a.Prefix.Contains(r.Via) })
+}
+
+// displacedRules returns the installed rules that stay, but must be removed and added again to get
+// the position that a new owner would give them. The kernel places a rule without a priority before
+// the existing ones, and any other rule after those with the same priority, so the result depends on
+// the rules that were added earlier.
+func displacedRules(installed, want []core.RouteOrRule) (displaced []core.RouteOrRule) {
+	have, rules := core.FilterByType[fsm.Rule](installed), core.FilterByType[fsm.Rule](want)
+	unchanged := 0
+	for unchanged < min(len(have), len(rules)) && have[unchanged] == rules[unchanged] {
+		unchanged++
+	}
+	earlier := map[uint32]bool{} // the priorities of the rules since the first change
+	for _, r := range rules[unchanged:] {
+		dependsOnOrder := r.Priority == 0 || earlier[0] || earlier[r.Priority]
+		if dependsOnOrder && slices.Contains(have, r) {
+			displaced = append(displaced, r)
+		}
+		earlier[r.Priority] = true
+	}
+	return displaced
 }
 
 // excludeUsedByOthers returns items without the routes and rules that are now used by another group

@@ -274,6 +274,30 @@ func TestRouteWaitsForSourceAddress(t *testing.T) {
 	}
 }
 
+// A new route must wait for the VIP whose subnet contains its next hop, because the kernel may reject
+// it until then. A route that is already installed must stay.
+func TestRouteWaitsForSubnetOfNextHop(t *testing.T) {
+	route := func(to string) fsm.Route {
+		return fsm.Route{To: netip.MustParsePrefix(to), Via: netip.MustParseAddr("10.7.0.1")}
+	}
+	s := coretest.NewOwner(t)
+	s.Advance(time.Second)
+	doc := s.State.Document
+	doc.Groups = slices.Clone(doc.Groups)
+	doc.Groups[0].Routes = []fsm.Route{route("192.0.2.0/24")}
+	s.ReplaceConfig(doc)
+	doc.Groups = slices.Clone(doc.Groups)
+	doc.Groups[0].Addresses = []netip.Prefix{coretest.Addr, netip.MustParsePrefix("10.7.0.200/24")}
+	doc.Groups[0].Routes = []fsm.Route{route("192.0.2.0/24"), route("192.0.3.0/24")}
+	if got := coretest.Installs(s.EffectsDuring(func() { s.ReplaceConfig(doc) })); len(got) != 0 {
+		t.Fatalf("installs before the VIP in the next hop's subnet has joined = %+v, want none", got)
+	}
+	got := coretest.Installs(s.EffectsDuring(func() { s.Advance(time.Second) }))
+	if len(got) != 1 || !slices.Equal(got[0].RoutesAndRules, RoutesAndRules(&doc.Groups[0])) {
+		t.Fatalf("installs once the VIP joins = %+v, want one with both routes", got)
+	}
+}
+
 // If only the settings of an address change, it must be replaced on its interface without being
 // released.
 func TestAddressSettingsChangeInPlace(t *testing.T) {
