@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/quorate/quorate/election/raftnode"
+	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/host"
 	"github.com/quorate/quorate/vipctl/arpfilter"
@@ -43,6 +44,7 @@ func Remove(cfg *config.Config, unguard bool, warn func(error)) ([]string, error
 //
 // It first blocks the addresses in the fence and then removes them. A fence entry is deleted only
 // once its address is confirmed gone. Addresses that quorate did not install are not removed.
+// The routes and rules of the groups in cfg go last, so that they cannot delay the block.
 func RemoveWithoutDataDir(cfg *config.Config, unguard bool, warn func(error)) (removed []string, err error) {
 	k, err := kernel.Open()
 	if err != nil {
@@ -58,6 +60,7 @@ func RemoveWithoutDataDir(cfg *config.Config, unguard bool, warn func(error)) (r
 	// Makes k leave the addresses of other clusters untouched.
 	host.NewOtherClusters(k, cfg.Cluster, slog.Default())
 	k.SetLinkLocalScope(func() map[netip.Addr][]string { return host.LinkLocalInterfaces(cfg.Document) }, nil)
+	defer func() { err = errors.Join(err, removeRoutesAndRules(k, cfg.Document)) }()
 	vips := cfg.Document.Addrs()
 	tag := host.FenceTag(cfg.Cluster)
 	var f *fence.Fence
@@ -88,6 +91,16 @@ func RemoveWithoutDataDir(cfg *config.Config, unguard bool, warn func(error)) (r
 		err = errors.Join(err, errors.New(host.ManualVIPMessage(s)))
 	}
 	return removed, err
+}
+
+func removeRoutesAndRules(k *kernel.Kernel, doc fsm.Document) error {
+	var routes []fsm.Route
+	var rules []fsm.Rule
+	for _, g := range doc.Groups {
+		routes = append(routes, g.Routes...)
+		rules = append(rules, g.Rules...)
+	}
+	return errors.Join(k.RemoveRules(rules), k.RemoveRoutes(routes))
 }
 
 func describe(found []kernel.InterfaceAddress) []string {
