@@ -157,8 +157,8 @@ func DefaultRenew(lease time.Duration) time.Duration { return lease / renewalsPe
 
 const renewalsPerLease = 4
 
-// LeaseForPause returns the lease that outlasts a pause of the owner, and whether a file can set it.
-// The pause may begin just before a renewal, when one renewal interval of the lease has passed.
+// LeaseForPause returns the lease that outlasts a pause of the owner, and whether a file can set
+// it. The pause may begin just before a renewal, when one renewal interval of the lease has passed.
 func LeaseForPause(pause time.Duration) (lease time.Duration, ok bool) {
 	lease = max(pause*renewalsPerLease/(renewalsPerLease-1), minLease)
 	return lease, lease <= maxLease

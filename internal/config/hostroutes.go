@@ -144,8 +144,9 @@ func (h *hostChecker) checkRoute(g fsm.Group, r fsm.Route) {
 	}
 }
 
-// isPrefixRoute reports whether r is the direct route to the subnet of a VIP or of one of the host's
-// addresses. The daemon adds a group's route beside such a route (see kernel.Kernel.AddRoutes).
+// isPrefixRoute reports whether r is the direct route to the subnet of a VIP or of one of the
+// host's addresses. The daemon adds a group's route alongside such a route (see
+// kernel.Kernel.AddRoutes).
 func (h *hostChecker) isPrefixRoute(r fsm.Route) bool {
 	const ipv6PrefixMetric = 256
 	if r.Via.IsValid() || r.To.Addr().Is6() && r.Metric != ipv6PrefixMetric {

@@ -163,9 +163,9 @@ func (n *node) reportPrograms(fsys fs.FS) {
 func describeDefect(fsys fs.FS, name string) string {
 	switch d := installed.FindScriptDefect(fsys, name); {
 	case d.RunsInShell:
-		return d.Text + ", so quorate runs it with /bin/sh. keepalived builds differ: those with libmagic, as on RHEL 9 " +
-			"and Fedora, use the shell too, but Debian 12's cannot run such a script and counts that as success. Test " +
-			"the script, and " + d.Hint
+		return d.Text + ", so quorate runs it with /bin/sh. keepalived builds differ: those with libmagic, as on " +
+			"RHEL 9 and Fedora, use the shell too, but Debian 12's cannot run such a script and counts that as " +
+			"success. Test the script, and " + d.Hint
 	case d.Text != "":
 		return d.Text + ", so it fails on every node under quorate, whereas keepalived 2.2.7 counts a script that it " +
 			"cannot run as a success. Fix and test the script: " + d.Hint

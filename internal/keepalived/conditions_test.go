@@ -65,6 +65,8 @@ func TestReportedConditions(t *testing.T) {
 	shell := func(body string) files { return files{"opt/s": "#!/bin/sh\n" + body + "\n"} }
 	ipv6 := func(entry string) string { return instanceOn("eth0", "virtual_ipaddress { "+entry+" }") }
 	defaultUser := files{"etc/passwd": "root:x:0:0::/root:/bin/sh\nkeepalived_script:x:990:990::/:/bin/false\n"}
+	noShebang := files{"opt/s": "pidof app\n"}
+	dosLines := files{"opt/s": "#!/bin/sh\r\n"}
 	type host struct {
 		conf  string
 		files files
@@ -82,8 +84,8 @@ func TestReportedConditions(t *testing.T) {
 		},
 		{"uses shell syntax", host{conf: hook(`notify "/opt/s >/run/log"`)}, host{conf: hook(`notify "/opt/s a"`)}},
 		{"#! line", host{check, files{"opt/s": "\n#!/bin/sh\n"}}, host{check, shell("pidof app")}},
-		{"keepalived builds differ", host{check, files{"opt/s": "pidof app\n"}}, host{check, files{"opt/s": "#!/bin/sh\r\n"}}},
-		{"fails on every node", host{check, files{"opt/s": "#!/bin/sh\r\n"}}, host{check, files{"opt/s": "pidof app\n"}}},
+		{"keepalived builds differ", host{check, noShebang}, host{check, dosLines}},
+		{"fails on every node", host{check, dosLines}, host{check, noShebang}},
 		{"by stopping keepalived", host{check, files{"opt/s": "killall keepalived\n"}}, host{check, shell("pidof app")}},
 		{
 			"#! line",

@@ -24,8 +24,8 @@ type networkKey struct {
 	iface   string
 }
 
-// A providerIndex finds the group that has the address which a route or rule needs. Among equal
-// candidates, the one that was added first wins.
+// A providerIndex finds the group that contains the address which a route or rule needs. Among
+// equal candidates, the one that was added first wins.
 type providerIndex struct {
 	main     *group
 	vips     []netip.Addr            // sorted, without the omitted ones
@@ -149,7 +149,7 @@ func (x *providerIndex) groupForRule(r fsm.Rule) *group {
 	return x.groupByFamily(cmp.Or(r.From, r.To).Addr(), r.Interface)
 }
 
-// distributeRoutesAndRules moves each route and rule of main to the group that has the address
+// distributeRoutesAndRules moves each route and rule of main to the group that contains the address
 // which it needs.
 func (t *translation) distributeRoutesAndRules(main *group) {
 	if len(main.companions) == 0 && len(main.omitted) == 0 {

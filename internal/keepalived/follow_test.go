@@ -35,11 +35,13 @@ func TestRoutesAndRulesFollowAddresses(t *testing.T) {
 		want       string // the group of each route and rule, in the order of the groups
 		report     string
 	}{
-		"IPv6 gateway":      {files: otherFamily(routes("::/0 via fd00::1 dev eth0")), want: "V-excluded"},
-		"IPv6 source":       {files: otherFamily(routes("fd09::/64 dev eth3 src fd00::200")), want: "V-excluded"},
-		"IPv6 family":       {files: otherFamily(routes("::/0 via fe80::1 dev eth3")), want: "V-excluded"},
-		"IPv4 route stays":  {files: otherFamily(routes("default via 10.0.0.1\n10.9.0.0/16 dev eth3")), want: "V V"},
-		"IPv6 rules":        {files: otherFamily(rules("from fd00::200 table 7\nto fd09::/64 table 7")), want: "V-excluded V-excluded"},
+		"IPv6 gateway":     {files: otherFamily(routes("::/0 via fd00::1 dev eth0")), want: "V-excluded"},
+		"IPv6 source":      {files: otherFamily(routes("fd09::/64 dev eth3 src fd00::200")), want: "V-excluded"},
+		"IPv6 family":      {files: otherFamily(routes("::/0 via fe80::1 dev eth3")), want: "V-excluded"},
+		"IPv4 route stays": {files: otherFamily(routes("default via 10.0.0.1\n10.9.0.0/16 dev eth3")), want: "V V"},
+		"IPv6 rules": {
+			files: otherFamily(rules("from fd00::200 table 7\nto fd09::/64 table 7")), want: "V-excluded V-excluded",
+		},
 		"rule for any host": {files: otherFamily(rules("fwmark 1 table 7\niif eth0 table 7")), want: "V V"},
 
 		"gateway":           {files: ownMAC(routes("default via 10.1.0.1")), want: "V-excluded"},
@@ -54,8 +56,9 @@ func TestRoutesAndRulesFollowAddresses(t *testing.T) {
 			want:  "V-excluded V-excluded",
 		},
 		"rules by address, subnet and interface": {
-			files: ownMAC(rules("from 10.1.0.0/16 table 7\nto 10.1.0.9 table 7\niif eth1 table 7\nfrom 10.0.0.200 table 8")),
-			want:  "V V-excluded V-excluded V-excluded",
+			files: ownMAC(rules("from 10.1.0.0/16 table 7\nto 10.1.0.9 table 7\n" +
+				"iif eth1 table 7\nfrom 10.0.0.200 table 8")),
+			want: "V V-excluded V-excluded V-excluded",
 		},
 
 		"interface name differs": {files: renamed(routes("default via 10.1.0.1 src 10.1.0.200")), want: "V-excluded"},

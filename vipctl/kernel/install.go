@@ -42,7 +42,8 @@ import (
 //
 // It is an error if an address already exists and is not managed (see ManagedAddresses). A managed
 // address with a different prefix length, label or scope predates a configuration change, and is
-// replaced. So is one that is the primary address of its subnet in place of an earlier one in addrs.
+// replaced. So is one that is the primary address of its subnet in place of an earlier one in
+// addrs.
 //
 // The error wraps ErrNoLink if an interface does not exist.
 func (k *Kernel) AddAddresses(addrs []vipctl.Address, lifetime time.Duration) error {

@@ -217,8 +217,9 @@ func findGroupRoutes(all []route, r fsm.Route) (found []route) {
 // route with a different next hop, interface or source is replaced. A route of the host with the
 // same destination, metric and table is left alone and causes an error.
 //
-// The prefix route of an address is no obstacle, and stays in place. An IPv4 route is added in front
-// of it. An IPv6 route without a next hop gets the metric 255 instead of 256, and 258 instead of 257.
+// The prefix route of an address is no obstacle, and stays in place. An IPv4 route is added in
+// front of it. An IPv6 route without a next hop gets the metric 255 instead of 256, and 258 instead
+// of 257.
 //
 // A route's Source must already be an address of the host. addrs holds the group's VIPs, which
 // determine the interface for a next hop outside the host's own networks.

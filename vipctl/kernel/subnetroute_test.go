@@ -38,8 +38,8 @@ func routesToSubnet(vip vipctl.Address) (all []fsm.Route) {
 	return all
 }
 
-// TestRouteToSubnetOfVIP checks that a group's route can be added, kept and removed beside the prefix
-// route of a VIP or of the host, which must stay as it is.
+// TestRouteToSubnetOfVIP checks that a group's route can be added, kept and removed alongside the
+// prefix route of a VIP or of the host, which must stay as it is.
 func TestRouteToSubnetOfVIP(t *testing.T) {
 	for _, hostInSubnet := range []bool{false, true} {
 		k, host, _ := newLAN(t)
@@ -53,7 +53,7 @@ func TestRouteToSubnetOfVIP(t *testing.T) {
 			addAddrs(t, k, vip)
 			host.WaitForIPv6(t)
 			for _, r := range routesToSubnet(vip) {
-				checkRouteBesidePrefixRoute(t, k, host, vip, r)
+				checkRouteAlongsidePrefixRoute(t, k, host, vip, r)
 			}
 			remove(t, k, vip.Prefix)
 			if got := listRoutes(t, host, vip); got != withoutVIP {
@@ -63,12 +63,12 @@ func TestRouteToSubnetOfVIP(t *testing.T) {
 	}
 }
 
-func checkRouteBesidePrefixRoute(t *testing.T, k *Kernel, host *nstest.Host, vip vipctl.Address, r fsm.Route) {
+func checkRouteAlongsidePrefixRoute(t *testing.T, k *Kernel, host *nstest.Host, vip vipctl.Address, r fsm.Route) {
 	t.Helper()
 	routes := []fsm.Route{r}
 	prefixOnly := listRoutes(t, host, vip)
 	if err := k.AddRoutes(routes, nil); err != nil { // without addrs, as for the VIP of another group
-		t.Fatalf("AddRoutes(%v) beside %q = %v, want nil", r, prefixOnly, err)
+		t.Fatalf("AddRoutes(%v) alongside %q = %v, want nil", r, prefixOnly, err)
 	}
 	both := listRoutes(t, host, vip)
 	if !strings.Contains(both, prefixOnly) || strings.Count(both, "\n") != 2 {
@@ -88,8 +88,8 @@ func checkRouteBesidePrefixRoute(t *testing.T, k *Kernel, host *nstest.Host, vip
 	}
 }
 
-// TestPrefixRouteArrivesLater checks that a group's route does not keep the host from getting its own
-// prefix route, and that the group's source address applies until the route is removed.
+// TestPrefixRouteArrivesLater checks that a group's route does not keep the host from getting its
+// own prefix route, and that the group's source address applies until the route is removed.
 func TestPrefixRouteArrivesLater(t *testing.T) {
 	k, host, _ := newLAN(t)
 	at := []vipctl.Address{{Link: "eth0", Prefix: vip4}, {Link: "eth0", Prefix: vip6}}

@@ -78,7 +78,7 @@ func TestScriptWithoutInterpreter(t *testing.T) {
 		job := Job{Argv: []string{program, "a b"}, Stdin: []byte("input\n"), Env: []string{"KEY=value"}}
 		output, err := Run(t.Context(), job)
 		if err == nil || err.Error() != "exit status 3" || !strings.HasSuffix(output, "a b input value\n") {
-			t.Errorf("Run(script that starts with %q) = %q, %v; want its argument, input and variable, and exit status 3",
+			t.Errorf("Run(script that starts with %q) = %q, %v; want its argument, input, variable and status 3",
 				head, output, err)
 		}
 	}

@@ -45,8 +45,8 @@ type installState struct {
 	// listed as soon as their installation is requested.
 	bound          []vipctl.Address
 	routesAndRules []core.RouteOrRule // installed along with the addresses
-	// obsoleteRoutesAndRules lists routes and rules that have yet to be removed, because the group no
-	// longer needs them or must add them again (see displacedRules).
+	// obsoleteRoutesAndRules lists routes and rules that have yet to be removed, because the group
+	// no longer needs them or must add them again (see displacedRules).
 	obsoleteRoutesAndRules []core.RouteOrRule
 	// Sequence number of the last install (core.Ensure) or conflict probe (core.Probe) request for
 	// the whole group, used to recognize its result.
@@ -139,8 +139,8 @@ func awaitsSubnet(c core.RouteOrRule, def *fsm.Group, addrs []vipctl.Address) bo
 
 // displacedRules returns the installed rules that stay, but must be removed and added again to get
 // the position that a new owner would give them. The kernel places a rule without a priority before
-// the existing ones, and any other rule after those with the same priority, so the result depends on
-// the rules that were added earlier.
+// the existing ones, and any other rule after those with the same priority, so the result depends
+// on the rules that were added earlier.
 func displacedRules(installed, want []core.RouteOrRule) (displaced []core.RouteOrRule) {
 	have, rules := core.FilterByType[fsm.Rule](installed), core.FilterByType[fsm.Rule](want)
 	unchanged := 0

@@ -274,8 +274,8 @@ func TestRouteWaitsForSourceAddress(t *testing.T) {
 	}
 }
 
-// A new route must wait for the VIP whose subnet contains its next hop, because the kernel may reject
-// it until then. A route that is already installed must stay.
+// A new route must wait for the VIP whose subnet contains its next hop, because the kernel may
+// reject it until then. A route that is already installed must stay.
 func TestRouteWaitsForSubnetOfNextHop(t *testing.T) {
 	route := func(to string) fsm.Route {
 		return fsm.Route{To: netip.MustParsePrefix(to), Via: netip.MustParseAddr("10.7.0.1")}
