@@ -1,0 +1,154 @@
+package nftable
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+
+	"github.com/google/nftables"
+	"github.com/google/nftables/expr"
+	"github.com/mdlayher/netlink"
+	"golang.org/x/sys/unix"
+)
+
+// errForeign means that a table has something that no Content can describe, and that another
+// program must have added, such as the flag dormant or the policy drop.
+var errForeign = errors.New("another program has changed the table")
+
+// Exists reports whether the table exists, whichever process has written it.
+func (t *Table) Exists() bool {
+	_, err := new(nftables.Conn).ListTableOfFamily(t.id.Name, t.id.Family)
+	return err == nil
+}
+
+// ReadKeys returns the keys that a set has in the kernel, or nil if the set does not exist.
+func (t *Table) ReadKeys(name string) (Keys, error) {
+	c := &nftables.Conn{}
+	set, err := c.GetSetByName(t.id, name)
+	if errors.Is(err, unix.ENOENT) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, fmt.Errorf("set %s: %w", name, err)
+	}
+	return readKeys(c, set)
+}
+
+func readKeys(c *nftables.Conn, set *nftables.Set) (Keys, error) {
+	elements, err := c.GetSetElements(set)
+	if err != nil {
+		return nil, fmt.Errorf("set %s: %w", set.Name, err)
+	}
+	return KeysOf(elements, func(e nftables.SetElement) []byte { return e.Key }), nil
+}
+
+// read returns the content that the table has in the kernel, or nil if it does not exist. Counters
+// are returned as zero.
+func (t *Table) read() (*Content, error) {
+	c, err := nftables.New(nftables.AsLasting())
+	if err != nil {
+		return nil, err
+	}
+	defer c.CloseLasting()
+	table, err := c.ListTableOfFamily(t.id.Name, t.id.Family)
+	if errors.Is(err, unix.ENOENT) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	if table.Flags != 0 {
+		return nil, fmt.Errorf("flags: %w", errForeign)
+	}
+	have := &Content{}
+	if have.Sets, err = t.readSets(c); err != nil {
+		return nil, err
+	}
+	if have.Chains, err = t.readChains(c); err != nil {
+		return nil, err
+	}
+	return have, nil
+}
+
+func (t *Table) readSets(c *nftables.Conn) (sets []Set, err error) {
+	all, err := c.GetSets(t.id)
+	if err != nil {
+		return nil, err
+	}
+	for _, s := range all {
+		isLimited := !s.Anonymous && (s.Constant || s.Size != 0)
+		if isLimited || s.Interval || s.IsMap || s.HasTimeout || s.Dynamic {
+			return nil, fmt.Errorf("set %s: %w", s.Name, errForeign)
+		}
+		keys, err := readKeys(c, s)
+		if err != nil {
+			return nil, err
+		}
+		sets = append(sets, Set{Name: s.Name, KeyType: s.KeyType, Inline: s.Anonymous, Keys: keys})
+	}
+	return sets, nil
+}
+
+func (t *Table) readChains(c *nftables.Conn) (chains []Chain, err error) {
+	all, err := c.ListChainsOfTableFamily(t.id.Family)
+	if err != nil {
+		return nil, err
+	}
+	for _, ch := range all {
+		if ch.Table.Name != t.id.Name {
+			continue
+		}
+		accepts := ch.Policy != nil && *ch.Policy == nftables.ChainPolicyAccept
+		if ch.Hooknum == nil || ch.Type != nftables.ChainTypeFilter || !accepts {
+			return nil, fmt.Errorf("chain %s: %w", ch.Name, errForeign)
+		}
+		rules, err := c.GetRules(t.id, ch)
+		if err != nil {
+			return nil, fmt.Errorf("chain %s: %w", ch.Name, err)
+		}
+		chain := Chain{Name: ch.Name, Hook: *ch.Hooknum, Priority: *ch.Priority}
+		for _, rule := range rules {
+			zeroCounters(rule.Exprs)
+			chain.Rules = append(chain.Rules, rule.Exprs)
+		}
+		chains = append(chains, chain)
+	}
+	return chains, nil
+}
+
+func zeroCounters(rule []expr.Any) {
+	for _, e := range rule {
+		if counter, ok := e.(*expr.Counter); ok {
+			*counter = expr.Counter{}
+		}
+	}
+}
+
+// readGeneration returns the number that the kernel increments with every change of the host's
+// ruleset. It returns 0, which the kernel skips, if the request fails.
+func readGeneration() uint32 {
+	const headerLen = 4 // of struct nfgenmsg
+	c, err := netlink.Dial(unix.NETLINK_NETFILTER, nil)
+	if err != nil {
+		return 0
+	}
+	defer c.Close()
+	replies, err := c.Execute(netlink.Message{
+		Header: netlink.Header{Type: unix.NFNL_SUBSYS_NFTABLES<<8 | unix.NFT_MSG_GETGEN, Flags: netlink.Request},
+		Data:   make([]byte, headerLen),
+	})
+	if err != nil || len(replies) != 1 || len(replies[0].Data) < headerLen {
+		return 0
+	}
+	attrs, err := netlink.NewAttributeDecoder(replies[0].Data[headerLen:])
+	if err != nil {
+		return 0
+	}
+	attrs.ByteOrder = binary.BigEndian
+	for attrs.Next() {
+		if attrs.Type() == unix.NFTA_GEN_ID {
+			return attrs.Uint32()
+		}
+	}
+	return 0
+}
