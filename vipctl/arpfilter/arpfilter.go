@@ -37,8 +37,9 @@ func New(tag string) *Filter { return &Filter{netfilter.New(tag)} }
 // outdated table could stop an owner from replying to ARP.
 func (f *Filter) Set(addrs []netip.Addr, devices []int) error { return f.tables.SetARP(addrs, devices) }
 
-// Changed reports whether another program has modified the table since the last Set, as a firewall
-// reload that starts with "flush ruleset" does. If so, the next Set rewrites the whole table.
+// Changed reports whether another program has modified, deleted or added the table since the last
+// Set or Remove, as a firewall reload does. If so, the next Set restores the table. After Remove,
+// Changed also reports that the fence's table for IP packets has come back.
 func (f *Filter) Changed() bool { return f.tables.Changed() }
 
 // Remove deletes the table and the fence's table for IP packets, if they exist.

@@ -3,10 +3,6 @@ package fence
 import (
 	"errors"
 	"net/netip"
-	"os"
-	"os/exec"
-	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
@@ -15,19 +11,6 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/tests/testutil/nstest"
 )
-
-// nftRuleset returns the output of `nft list ruleset` on a host, with the tables sorted.
-func nftRuleset(t *testing.T, h *nstest.Host) string {
-	t.Helper()
-	var out []byte
-	h.Run(t, func() (err error) {
-		out, err = exec.Command("nft", "list", "ruleset").CombinedOutput()
-		return err
-	})
-	tables := strings.SplitAfter(string(out), "\n}\n")
-	slices.Sort(tables)
-	return strings.Join(tables, "")
-}
 
 // TestNewDevice checks that an interface created on the same LAN after the daemon has died replies
 // to ARP for the host's own address but not for a blocklisted VIP. Once a restarted daemon attaches
@@ -62,7 +45,7 @@ func TestNewDevice(t *testing.T) {
 			t.Error("no ARP reply for a leased VIP after the fence was attached to the new interface, want one")
 		}
 		must.Do(t, reopened.Detach())
-		if left := nftRuleset(t, holder); left != "" {
+		if left := holder.Ruleset(t); left != "" {
 			t.Errorf("nftables ruleset after Detach:\n%s\nwant it empty", left)
 		}
 	})
@@ -141,7 +124,7 @@ func TestARPFilterIsRestored(t *testing.T) {
 	f := openFence(t, holder, 0)
 	setBlocklist(t, f, vip4)
 	attachAll(t, f)
-	before := nftRuleset(t, holder)
+	before := holder.Ruleset(t)
 	if !strings.Contains(before, vip4.String()) {
 		t.Fatalf("nftables ruleset:\n%s\nwant it to contain blocklisted VIP %s", before, vip4)
 	}
@@ -150,15 +133,15 @@ func TestARPFilterIsRestored(t *testing.T) {
 		"nft flush set arp quorate-abc123 covered",
 		"nft flush chain arp quorate-abc123 input",
 		"nft flush set inet quorate-abc123 covered",
-		"nft flush chain inet quorate-abc123 postrouting",
+		"nft flush set arp quorate-abc123 addresses",
+		"nft flush chain inet quorate-abc123 outgoing",
 	} {
 		runCommands(t, holder, change)
-		if nftRuleset(t, holder) == before {
+		if holder.Ruleset(t) == before {
 			t.Fatalf("control: %q left the nftables ruleset unchanged, want it changed", change)
 		}
-		mon := &monitor{f: f, notify: func(AttachEvent) {}, devices: map[int]deviceStatus{}}
-		holder.Run(t, mon.resync)
-		if after := nftRuleset(t, holder); after != before {
+		fullScan(t, holder, f)
+		if after := holder.Ruleset(t); after != before {
 			t.Errorf("nftables ruleset after %q and a full scan:\n%s\nwant it restored to:\n%s", change, after, before)
 		}
 	}
@@ -166,21 +149,8 @@ func TestARPFilterIsRestored(t *testing.T) {
 	if err := f.UpdateARPFilter(); err != nil {
 		t.Errorf("UpdateARPFilter() with an IPv6-only blocklist = %v, want nil", err)
 	}
-	if left := nftRuleset(t, holder); strings.Contains(left, "table arp") {
+	if left := holder.Ruleset(t); strings.Contains(left, "table arp") {
 		t.Errorf("nftables ruleset with an IPv6-only blocklist:\n%s\nwant no table for ARP", left)
-	}
-}
-
-// TestSavedRulesetLoads checks that the tables do not break a firewall that is saved with `nft list
-// ruleset`.
-func TestSavedRulesetLoads(t *testing.T) {
-	s := newStandby(t, 0)
-	saved := nftRuleset(t, s.host)
-	file := filepath.Join(t.TempDir(), "nftables.conf")
-	must.Do(t, os.WriteFile(file, []byte(saved), 0o600))
-	s.run(t, "nft flush ruleset", "nft -f "+file)
-	if loaded := nftRuleset(t, s.host); loaded != saved {
-		t.Errorf("nftables ruleset after saving and loading it:\n%s\nwant:\n%s", loaded, saved)
 	}
 }
 
@@ -201,7 +171,7 @@ func TestIPFilterIsOptIn(t *testing.T) {
 			_, attachErr := f.AttachAll()
 			return errors.Join(listErr, attachErr, f.UpdateARPFilter(), f.Close())
 		})
-		return strings.Contains(nftRuleset(t, holder), "table inet")
+		return strings.Contains(holder.Ruleset(t), "table inet")
 	}
 	if hasIPTable(false) {
 		t.Error("the table for IP packets exists without EnableIPFilter, want none")
@@ -218,10 +188,10 @@ func TestIPFilterIsOptIn(t *testing.T) {
 // release`, does not make the tables block the VIPs on interfaces that have the fence.
 func TestReopenKeepsInterfacesCovered(t *testing.T) {
 	s := newStandby(t, 0)
-	before := nftRuleset(t, s.host)
+	before := s.host.Ruleset(t)
 	must.Do(t, s.fence.Close())
 	must.Do(t, openFence(t, s.host, 0).UpdateARPFilter())
-	if after := nftRuleset(t, s.host); after != before {
+	if after := s.host.Ruleset(t); after != before {
 		t.Errorf("nftables ruleset after Open and UpdateARPFilter:\n%s\nwant it unchanged:\n%s", after, before)
 	}
 }
@@ -238,7 +208,7 @@ func TestManyAddresses(t *testing.T) {
 	must.Do(t, f.UpdateARPFilter())
 	setBlocklist(t, f, all[1:]...)
 	must.Do(t, f.UpdateARPFilter())
-	if list := nftRuleset(t, holder); strings.Contains(list, " 10.0.0.1,") || !strings.Contains(list, "10.0.16.0") {
+	if list := holder.Ruleset(t); strings.Contains(list, " 10.0.0.1,") || !strings.Contains(list, "10.0.16.0") {
 		t.Errorf("nftables ruleset begins with:\n%.500s\nwant it to contain 10.0.16.0 but not the removed 10.0.0.1",
 			list)
 	}

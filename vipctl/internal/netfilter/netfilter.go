@@ -15,10 +15,13 @@ package netfilter
 
 import (
 	"errors"
+	"fmt"
 	"net/netip"
 
 	"github.com/google/nftables"
-	"github.com/google/nftables/binaryutil"
+	"golang.org/x/sys/unix"
+
+	"github.com/quorate/quorate/internal/util/nftable"
 )
 
 // ErrUnavailable means that the kernel does not support a table. Retrying will not help.
@@ -27,14 +30,13 @@ var ErrUnavailable = errors.New("the kernel lacks nftables for ARP or IP " +
 
 // A Filter manages the tables of one cluster: one of the arp family, and one of the inet family.
 // Its methods operate in the calling thread's network namespace. It is not safe for concurrent use.
-type Filter struct {
-	arp, ip             *table
-	arpVIPs, ipv4, ipv6 *nftables.Set
-}
+type Filter struct{ arp, ip *table }
 
 // Config is what a Filter filters. A table without VIPs is removed.
 type Config struct {
-	ARP     []netip.Addr // the VIPs whose ARP packets are filtered; IPv6 addresses are ignored
+	// The VIPs whose ARP packets are filtered. If the table for IP packets exists, it marks the
+	// Neighbor Advertisements for the IPv6 addresses among them.
+	ARP     []netip.Addr
 	IP      []netip.Addr // the VIPs whose IP packets are filtered, including Neighbor Discovery
 	Covered []int        // the indexes of the interfaces that have the fence
 }
@@ -42,140 +44,71 @@ type Config struct {
 // New returns the Filter for the daemon identified by tag (see fence.Options.Tag). It does not
 // change the kernel.
 func New(tag string) *Filter {
-	f := &Filter{
-		arp: newTable(nftables.TableFamilyARP, "arp", tag),
-		ip:  newTable(nftables.TableFamilyINet, "inet", tag),
-	}
-	f.arpVIPs = &nftables.Set{Table: f.arp.Table, ID: 2, Name: "addresses", KeyType: nftables.TypeIPAddr}
-	f.ipv4 = &nftables.Set{Table: f.ip.Table, ID: 2, Name: "ipv4", KeyType: nftables.TypeIPAddr}
-	f.ipv6 = &nftables.Set{Table: f.ip.Table, ID: 3, Name: "ipv6", KeyType: nftables.TypeIP6Addr}
-	f.arp.chains = arpChains(f.arpVIPs, f.arp.covered)
-	f.ip.chains = ipChains(f.ipv4, f.ipv6, f.ip.covered)
-	return f
-}
-
-func newTable(family nftables.TableFamily, familyName, tag string) *table {
-	t := &nftables.Table{Name: "quorate-" + tag, Family: family}
-	return &table{
-		Table: t,
-		label: familyName + " " + t.Name,
-		covered: &nftables.Set{
-			Table:        t,
-			ID:           1,
-			Name:         "covered",
-			KeyType:      nftables.TypeIFIndex,
-			KeyByteOrder: binaryutil.NativeEndian,
-		},
+	name := "quorate-" + tag
+	return &Filter{
+		arp: &table{Table: nftable.New(nftables.TableFamilyARP, name), label: "arp " + name},
+		ip:  &table{Table: nftable.New(nftables.TableFamilyINet, name), label: "inet " + name},
 	}
 }
 
-// Set makes the tables filter what cfg says. It writes only the changes since the previous call, in
-// one transaction. A table that cannot be written is removed, and does not affect the other one.
+// Set makes the tables filter what cfg says. If only interfaces or IPv4 VIPs have changed since the
+// previous call, it writes only those, in one transaction. A table that cannot be written is
+// removed, and does not affect the other one.
 func (f *Filter) Set(cfg Config) error {
-	return apply(f.arpUpdate(cfg.ARP, cfg.Covered), f.ipUpdate(cfg.IP, cfg.Covered))
+	arp := arpContent(cfg)
+	ip := ipContent(cfg)
+	nftable.UpdateKeys(map[*nftable.Table]*nftable.Content{f.arp.Table: arp, f.ip.Table: ip})
+	return errors.Join(f.arp.write(arp), f.ip.write(ip))
 }
 
 // SetARP is like Set, but leaves the table for IP packets as it is.
 func (f *Filter) SetARP(vips []netip.Addr, covered []int) error {
-	return apply(f.arpUpdate(vips, covered))
+	return f.arp.write(arpContent(Config{ARP: vips, Covered: covered}))
 }
 
-// An update is a table and what it must contain. want is nil if the table must not exist.
-type update struct {
-	*table
-	want content
-}
-
-func (f *Filter) arpUpdate(vips []netip.Addr, covered []int) update {
-	ipv4, _ := splitByFamily(vips)
-	if len(ipv4) == 0 {
-		return update{table: f.arp}
-	}
-	return update{f.arp, content{f.arp.covered: indexSet(covered), f.arpVIPs: ipv4}}
-}
-
-func (f *Filter) ipUpdate(vips []netip.Addr, covered []int) update {
-	if len(vips) == 0 {
-		return update{table: f.ip}
-	}
-	ipv4, ipv6 := splitByFamily(vips)
-	return update{f.ip, content{f.ip.covered: indexSet(covered), f.ipv4: ipv4, f.ipv6: ipv6}}
-}
-
-// apply changes the sets of the tables that exist, and writes the other tables whole. If the change
-// fails, it writes those tables whole too.
-func apply(updates ...update) error {
-	var errs []error
-	var queued []update
-	changes := &nftables.Conn{}
-	for _, u := range updates {
-		if u.written == nil || u.want == nil {
-			errs = append(errs, u.write(u.want))
-		} else {
-			queued = append(queued, u)
-		}
-	}
-	var changeErr error
-	for _, u := range queued {
-		changeErr = errors.Join(changeErr, u.queueChanges(changes, u.want))
-	}
-	if changeErr == nil {
-		changeErr = changes.Flush()
-	}
-	for _, u := range queued {
-		if changeErr == nil {
-			u.written = u.want
-		} else {
-			errs = append(errs, u.write(u.want))
-		}
-	}
-	return errors.Join(errs...)
-}
-
-func indexSet(indexes []int) keySet {
-	set := keySet{}
-	for _, index := range indexes {
-		set[string(binaryutil.NativeEndian.PutUint32(uint32(index)))] = true
-	}
-	return set
-}
-
-func splitByFamily(addrs []netip.Addr) (ipv4, ipv6 keySet) {
-	ipv4 = keySet{}
-	ipv6 = keySet{}
-	for _, a := range addrs {
-		a = a.Unmap()
-		if a.Is4() {
-			ipv4[string(a.AsSlice())] = true
-		} else if a.Is6() {
-			ipv6[string(a.AsSlice())] = true
-		}
-	}
-	return ipv4, ipv6
-}
-
-// Changed reports whether another program has modified a table since the last Set, as a firewall
-// reload that starts with "flush ruleset" does. If so, the next Set rewrites that table.
+// Changed reports whether another program has modified, deleted or added a table since the last Set
+// or Remove, as a firewall reload does. If so, the next Set restores that table.
 func (f *Filter) Changed() bool {
-	c, err := nftables.New(nftables.AsLasting())
-	if err == nil {
-		defer c.CloseLasting()
-	}
-	changed := false
-	for _, t := range []*table{f.arp, f.ip} {
-		if t.written != nil && (err != nil || !t.isIntact(c)) {
-			t.written = nil
-			changed = true
-		}
-	}
-	return changed
+	arpChanged := f.arp.Changed()
+	ipChanged := f.ip.Changed()
+	return arpChanged || ipChanged
 }
 
 // HasIPTable reports whether the table for IP packets exists, whichever process has written it.
-func (f *Filter) HasIPTable() bool {
-	_, err := (&nftables.Conn{}).ListTableOfFamily(f.ip.Name, f.ip.Family)
-	return err == nil
-}
+func (f *Filter) HasIPTable() bool { return f.ip.Exists() }
 
 // Remove deletes the tables that exist.
 func (f *Filter) Remove() error { return errors.Join(f.arp.remove(), f.ip.remove()) }
+
+// A table is one of the two tables of a Filter.
+type table struct {
+	*nftable.Table
+	label string // the family and the name, as the nft command shows them
+	// unavailable is the error with which the kernel has permanently refused the table, or nil.
+	unavailable error
+}
+
+// write sets the content of the table, or removes the table if want is nil. It also removes the
+// table on error, because an outdated table could block the owner of a VIP.
+func (t *table) write(want *nftable.Content) error {
+	if want != nil && t.unavailable != nil {
+		return t.unavailable
+	}
+	err := t.Set(want)
+	if err == nil {
+		return nil
+	}
+	if nftable.IsUnsupported(err) || errors.Is(err, unix.ENOENT) { // ENOENT: the kernel lacks the chain type
+		t.unavailable = fmt.Errorf("write nftables table %s: %w: %w", t.label, ErrUnavailable, err)
+		return errors.Join(t.unavailable, t.remove())
+	}
+	return errors.Join(fmt.Errorf("write nftables table %s: %w", t.label, err), t.remove())
+}
+
+// remove deletes the table if it exists.
+func (t *table) remove() error {
+	if err := t.Delete(); err != nil {
+		return fmt.Errorf("delete nftables table %s: %w", t.label, err)
+	}
+	return nil
+}
