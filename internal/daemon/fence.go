@@ -69,7 +69,8 @@ func (f *bpfFence) resume(c *core.Config) (err error) {
 }
 
 // fenceCheckInterval is how often to verify that the fence is still attached to every interface.
-// The kernel reports other changes, but not the removal of a program attached with tcx.
+// The kernel reports other changes, but not the removal of a program attached with tcx. The
+// nftables tables are verified equally often.
 const fenceCheckInterval = 5 * time.Second
 
 // keepAttached keeps the fence attached to every interface until ctx is cancelled. No other work
@@ -129,6 +130,32 @@ func attachNoFence(string) error { return nil }
 func (n *node) cleanUpWithoutFence() error {
 	fenceErr := n.removeStaleFence()
 	return errors.Join(fenceErr, host.RemoveStaleInterfaces(n.kernel, n.tag))
+}
+
+// tableRemovalTask returns the task that a node without a BPF fence runs instead of keepAttached.
+func (n *node) tableRemovalTask() cluster.Task {
+	return cluster.Task{Name: "nftables", Run: func(ctx context.Context) error {
+		n.keepTablesRemoved(ctx, fenceCheckInterval)
+		return nil
+	}}
+}
+
+// keepTablesRemoved removes the fence's nftables tables whenever a reload of the host's firewall
+// brings back a saved copy, until ctx is cancelled. Such a copy could block the VIPs permanently.
+func (n *node) keepTablesRemoved(ctx context.Context, interval time.Duration) {
+	filter := arpfilter.New(n.tag)
+	err := filter.Remove()
+	for range syncx.Ticks(ctx, interval) {
+		if err == nil && !filter.Changed() {
+			continue
+		}
+		failedBefore := err != nil
+		err = filter.Remove()
+		if err != nil && !failedBefore {
+			n.log.Warn("failed to remove a saved copy of quorate's nftables tables, which may block VIPs; retrying",
+				"error", err)
+		}
+	}
 }
 
 // teardownHost calls host.Teardown and logs any problems. It returns the VIPs that were added to

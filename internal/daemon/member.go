@@ -153,6 +153,8 @@ func (n *memberNode) tasks() []cluster.Task {
 		tasks = append(tasks,
 			cluster.Task{Name: "fence", Run: n.fence.keepAttached},
 			cluster.Task{Name: "guard list", Run: n.fence.persistBlocklist})
+	} else {
+		tasks = append(tasks, n.tableRemovalTask())
 	}
 	tasks = append(tasks,
 		cluster.Task{Name: "queues", Run: queues.run},

@@ -60,6 +60,7 @@ func (n *standaloneNode) open() error {
 // serve runs all tasks until the agent has released all groups and stopped, or a task fails.
 func (n *standaloneNode) serve(ctx context.Context) error {
 	tasks := slices.Concat(n.commonTasks(nil, n.onAddressGone), n.liveTasks())
+	tasks = append(tasks, n.tableRemovalTask())
 	stopHooks := n.start(ctx)
 	defer stopHooks()
 	n.log.Warn("quorate started as a standalone VRRP router: a single owner is not guaranteed",
