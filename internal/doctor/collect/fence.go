@@ -28,4 +28,5 @@ func checkFenceSupport(out *doctor.Fence) {
 	if err := errors.Join(filter.Set([]netip.Addr{unusedAddr}, nil), filter.Remove()); err != nil {
 		out.NewInterfaceProblem = err.Error()
 	}
+	out.PriorityChains = latePriorityChains()
 }

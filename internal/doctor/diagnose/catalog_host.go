@@ -161,6 +161,15 @@ var hostCatalog = map[string]catalogEntry{
 		impact: "clients get no reply while this node holds the VIP",
 		advice: "use each VIP in only one cluster per host",
 	},
+	"packet-priority": {
+		cause: "An nftables rule sets the priority of outgoing packets after quorate has stored a mark in it, " +
+			"for example in an `egress` chain of the `netdev` family.",
+		impact: "If an interface changes its MAC address while the daemon is frozen or dead, this host can answer " +
+			"for a VIP that another node holds",
+		advice: "set the priority in an `output` or `postrouting` chain of the family `arp`, `ip`, `ip6` or `inet`, " +
+			"with a chain priority below 2147483645",
+		topic: "safety.md",
+	},
 	"program": {
 		cause:  "A program, user or CA file of a health check or hook is missing or unusable on a node.",
 		impact: "the health check or hook fails whenever it runs on that node",

@@ -120,6 +120,10 @@ func (e hostEvaluator) checkFence() {
 		e.addHostFinding(Note, "new-devices", "an interface created while the daemon is down may answer ARP for a "+
 			"VIP for up to 10 s: %s", fence.NewInterfaceProblem)
 	}
+	if len(fence.PriorityChains) > 0 {
+		e.addHostFinding(Warning, "packet-priority", "nftables sets the priority of packets after quorate has "+
+			"marked them, in chain %s", strings.Join(fence.PriorityChains, ", "))
+	}
 }
 
 func (e hostEvaluator) checkDisk() {
