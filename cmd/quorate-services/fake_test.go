@@ -43,6 +43,7 @@ type fakeDaemon struct {
 	owners    map[string]string
 	revision  uint64
 	noQuorum  bool
+	statusErr error
 	applyErr  error
 	conflicts []string     // VIPs that another host uses
 	onHost    string       // an address that another cluster holds on n1
@@ -82,7 +83,7 @@ func (d *fakeDaemon) Status(context.Context) (nodestatus.Status, error) {
 		}
 		st.VIPs = append(st.VIPs, v)
 	}
-	return st, nil
+	return st, d.statusErr
 }
 
 func (d *fakeDaemon) Apply(ctx context.Context, req api.ApplyRequest) (api.Applied, error) {

@@ -8,15 +8,13 @@ import (
 	"net"
 	"net/netip"
 	"slices"
-	"strings"
-	"time"
 
 	"github.com/google/nftables"
-	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/util/nftable"
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
@@ -56,7 +54,7 @@ type firewallInput struct {
 	request       closeRequest
 	services      []*corev1.Service
 	servicesKnown bool
-	interfaces    map[netip.Addr]vipInterfaces // if nil, the ARP rules are left alone
+	interfaces    map[netip.Addr]vipInterfaces // if nil, the ARP rules stay as they were
 }
 
 // nextRules returns the rules that replace previous. Whatever is unknown stays as it was.
@@ -115,16 +113,26 @@ func servicePorts(services []*corev1.Service, vips map[netip.Addr]bool) map[vipP
 // A firewall maintains this host's nftables rules for the Services' VIPs. The rules stay in place
 // when this program exits, for example during an upgrade.
 type firewall struct {
-	// What was last written, and when. The tables are also rewritten periodically, because another
-	// program may have changed them.
-	rules                  portRules
-	confined               map[netip.Addr][]string
-	rulesTime, confineTime time.Time
-	basic                  bool // the kernel accepted only the basic rules; see writePortRules
+	portTable, arpTable *nftable.Table
+
+	// The current rules. Those for the ports are first read from the kernel, and confined is nil
+	// until the interfaces are known.
+	rules     portRules
+	rulesRead bool
+	confined  map[netip.Addr][]string
+	basic     bool // the kernel accepted only the basic rules; see portRules.content
+}
+
+func newFirewall() *firewall {
+	return &firewall{
+		portTable: nftable.New(nftables.TableFamilyINet, firewallTable),
+		arpTable:  nftable.New(nftables.TableFamilyARP, firewallTable),
+	}
 }
 
 // sync closes all ports at the VIPs but those of their Services, and confines ARP for the VIPs to
-// the interfaces that their advertisements name.
+// the interfaces that their advertisements name. It also undoes any change that another program has
+// made to the tables, as a reload of the host's firewall does.
 func (f *firewall) sync(in firewallInput) error {
 	if err := f.syncPorts(in); err != nil {
 		return fmt.Errorf("cannot filter the ports at the VIPs with nftables table inet %s: %w", firewallTable, err)
@@ -133,56 +141,50 @@ func (f *firewall) sync(in firewallInput) error {
 }
 
 func (f *firewall) syncPorts(in firewallInput) (err error) {
-	if f.rulesTime.IsZero() {
-		if f.rules, err = readPortRules(); err != nil {
+	if !f.rulesRead {
+		if f.rules, err = readPortRules(f.portTable); err != nil {
 			return fmt.Errorf("read the table: %w", err)
 		}
+		f.rulesRead = true
 	}
 	next, err := in.nextRules(f.rules, hostAddrs)
 	if err != nil {
 		return err
 	}
-	deleted := len(next.vips) > 0 && isPortTableMissing() // as by a reload of the host's firewall
-	if next.equal(f.rules) && !deleted && time.Since(f.rulesTime) < retryInterval {
-		return nil
-	}
-	err = writePortRules(next, false)
-	unsupported := errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.ENOENT)
-	if unsupported {
-		err = writePortRules(next, true)
+	basic := f.basic && next.equal(f.rules) // try the full rules again with every change
+	err = f.portTable.Sync(next.content(basic))
+	if errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.ENOENT) {
+		basic = true
+		err = f.portTable.Set(next.content(basic))
 	}
 	if err != nil {
 		return fmt.Errorf("write the table: %w", err)
 	}
-	if unsupported && !f.basic {
+	if basic && !f.basic {
 		slog.Warn("the kernel lacks nft_fib_inet or cannot reject packets before routing; " +
 			"connections to closed ports at the VIPs will time out instead of being refused")
 	}
-	f.basic = unsupported
+	f.basic = basic
 	f.rules = next
-	f.rulesTime = time.Now()
 	return nil
 }
 
 func (f *firewall) syncARP(interfaces map[netip.Addr]vipInterfaces) error {
-	if interfaces == nil {
-		return nil
-	}
-	confined := map[netip.Addr][]string{}
-	for _, a := range f.rules.vips {
-		if allowed := interfaces[a].ARP; a.Is4() && len(allowed) > 0 {
-			confined[a] = allowed
+	if interfaces != nil {
+		f.confined = map[netip.Addr][]string{}
+		for _, a := range f.rules.vips {
+			if allowed := interfaces[a].ARP; a.Is4() && len(allowed) > 0 {
+				f.confined[a] = allowed
+			}
 		}
 	}
-	if maps.EqualFunc(confined, f.confined, slices.Equal) && time.Since(f.confineTime) < retryInterval {
+	if f.confined == nil {
 		return nil
 	}
-	if err := confineARP(confined); err != nil {
+	if err := f.arpTable.Sync(arpContent(f.confined)); err != nil {
 		return fmt.Errorf("cannot confine the VIPs to their interfaces: write nftables table arp %s: %w",
 			firewallTable, err)
 	}
-	f.confined = confined
-	f.confineTime = time.Now()
 	return nil
 }
 
@@ -224,60 +226,4 @@ func addrSet(all []net.Addr) map[netip.Addr]bool {
 		}
 	}
 	return out
-}
-
-// confineARP installs an nftables table that drops ARP packets for each of the IPv4 addresses,
-// unless they arrive on one of the interfaces listed for it. Linux would otherwise reply on every
-// interface. IPv6 needs no rules, because Neighbor Discovery is answered only on the interface that
-// has the address. If allowed is empty, the table is deleted.
-func confineARP(allowed map[netip.Addr][]string) error {
-	c := &nftables.Conn{}
-	t := &nftables.Table{Name: firewallTable, Family: nftables.TableFamilyARP}
-	if len(allowed) == 0 {
-		c.DelTable(t)
-		// The table may not exist, and the kernel may lack the arp family altogether.
-		if err := c.Flush(); !errors.Is(err, unix.ENOENT) && !errors.Is(err, unix.EOPNOTSUPP) &&
-			!errors.Is(err, unix.EAFNOSUPPORT) {
-			return err
-		}
-		return nil
-	}
-	c.AddTable(t) // add the table first, because deleting one that does not exist would fail
-	c.DelTable(t)
-	c.AddTable(t)
-	const (
-		arpInput     = 0  // NF_ARP_IN
-		targetOffset = 24 // of the target IPv4 address on Ethernet (RFC 826)
-	)
-	chain := c.AddChain(&nftables.Chain{
-		Table:    t,
-		Name:     "input",
-		Type:     nftables.ChainTypeFilter,
-		Hooknum:  nftables.ChainHookRef(arpInput),
-		Priority: nftables.ChainPriorityFilter,
-	})
-	// Addresses with the same interfaces share a set and a rule. Interface names contain no spaces.
-	byInterfaces := map[string][]netip.Addr{}
-	for a, names := range allowed {
-		key := strings.Join(names, " ")
-		byInterfaces[key] = append(byInterfaces[key], a)
-	}
-	for i, key := range slices.Sorted(maps.Keys(byInterfaces)) {
-		set := &nftables.Set{Table: t, ID: uint32(i + 1), Name: fmt.Sprint("vips", i+1), KeyType: nftables.TypeIPAddr}
-		if err := replaceSet(c, set, slicesx.Map(byInterfaces[key], netip.Addr.AsSlice)); err != nil {
-			return err
-		}
-		exprs := []expr.Any{
-			&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: targetOffset, Len: 4},
-			&expr.Lookup{SourceRegister: 1, SetID: set.ID, SetName: set.Name},
-			&expr.Meta{Key: expr.MetaKeyIIFNAME, Register: 1},
-		}
-		for name := range strings.FieldsSeq(key) {
-			padded := make([]byte, unix.IFNAMSIZ)
-			copy(padded, name)
-			exprs = append(exprs, &expr.Cmp{Op: expr.CmpOpNeq, Register: 1, Data: padded})
-		}
-		c.AddRule(&nftables.Rule{Table: t, Chain: chain, Exprs: append(exprs, &expr.Verdict{Kind: expr.VerdictDrop})})
-	}
-	return c.Flush()
 }

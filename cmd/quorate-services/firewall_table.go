@@ -3,7 +3,6 @@ package main
 import (
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
@@ -11,10 +10,9 @@ import (
 	"github.com/google/nftables"
 	"github.com/google/nftables/binaryutil"
 	"github.com/google/nftables/expr"
-	"github.com/mdlayher/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/quorate/quorate/internal/util/slicesx"
+	"github.com/quorate/quorate/internal/util/nftable"
 )
 
 const (
@@ -25,9 +23,7 @@ const (
 	registerLen = 4
 )
 
-var portTable = &nftables.Table{Name: firewallTable, Family: nftables.TableFamilyINet}
-
-// A tableFamily describes the sets and rules of one IP family in portTable.
+// A tableFamily describes the sets and rules for IPv4 or IPv6 in the table of the inet family.
 type tableFamily struct {
 	vipSet, portSet string // later releases read the sets by these names
 	nfproto         byte
@@ -60,38 +56,23 @@ func parsePortKey(key []byte) (p vipPort, ok bool) {
 	return vipPort{vip, key[addrLen], binary.BigEndian.Uint16(key[addrLen+registerLen:])}, true
 }
 
-func isPortTableMissing() bool {
-	_, err := new(nftables.Conn).ListTableOfFamily(portTable.Name, portTable.Family)
-	return errors.Is(err, unix.ENOENT)
-}
-
 // readPortRules returns the rules that an earlier run of this program left in the kernel.
-func readPortRules() (portRules, error) {
-	if isPortTableMissing() {
-		return portRules{}, nil
-	}
-	c := &nftables.Conn{}
-	sets, err := c.GetSets(portTable)
-	if err != nil {
-		return portRules{}, err
-	}
-	elements := map[string][]nftables.SetElement{}
-	for _, set := range sets {
-		if elements[set.Name], err = c.GetSetElements(set); err != nil {
-			return portRules{}, fmt.Errorf("set %s: %w", set.Name, err)
-		}
-	}
+func readPortRules(table *nftable.Table) (portRules, error) {
 	r := portRules{open: map[vipPort]bool{}}
 	for _, f := range tableFamilies {
-		for _, e := range elements[f.vipSet] {
-			if a, ok := netip.AddrFromSlice(e.Key); ok {
+		vips, vipsErr := table.ReadKeys(f.vipSet)
+		ports, portsErr := table.ReadKeys(f.portSet)
+		if err := errors.Join(vipsErr, portsErr); err != nil {
+			return portRules{}, err
+		}
+		for key := range vips {
+			if a, ok := netip.AddrFromSlice([]byte(key)); ok {
 				r.vips = append(r.vips, a)
 			}
 		}
-		ports, found := elements[f.portSet]
-		r.hostPortsOnly = r.hostPortsOnly || !found
-		for _, e := range ports {
-			if p, ok := parsePortKey(e.Key); ok {
+		r.hostPortsOnly = r.hostPortsOnly || vips != nil && ports == nil
+		for key := range ports {
+			if p, ok := parsePortKey([]byte(key)); ok {
 				r.open[p] = true
 			}
 		}
@@ -100,8 +81,7 @@ func readPortRules() (portRules, error) {
 	return r, nil
 }
 
-// writePortRules replaces the content of portTable in one transaction, or deletes the table if
-// there are no VIPs.
+// content returns the table of the inet family, or nil if there are no VIPs.
 //
 // The chain prerouting rejects new connections to all but the open ports, before the NAT rule of a
 // NodePort or hostPort can forward them. It applies only while the VIP is on this host, so that the
@@ -109,94 +89,50 @@ func readPortRules() (portRules, error) {
 // as happens at an open port for which kube-proxy has no rule yet.
 //
 // If basic is set, prerouting needs fewer kernel features: it drops, wherever the VIP is.
-func writePortRules(r portRules, basic bool) error {
-	c, err := newBatch(len(r.vips) + len(r.open))
-	if err != nil {
-		return err
-	}
-	c.AddTable(portTable) // deleting or flushing a table that does not exist would fail
+func (r portRules) content(basic bool) *nftable.Content {
 	if len(r.vips) == 0 {
-		c.DelTable(portTable)
-		return c.Flush()
+		return nil
 	}
-	// Keep the chains. A packet could pass a new chain before the commit, and the old one after it.
-	c.FlushTable(portTable)
+	input := nftable.Chain{Name: "input", Hook: unix.NF_INET_LOCAL_IN}
+	prerouting := nftable.Chain{Name: "prerouting", Hook: unix.NF_INET_PRE_ROUTING, Priority: beforeDNAT}
+	var vipSets, portSets []nftable.Set
 	for _, f := range tableFamilies {
-		if err := f.closeHostPorts(c, r.vips); err != nil {
-			return err
-		}
-		if r.hostPortsOnly {
-			continue
-		}
-		if err := f.closeForwardedPorts(c, r.open, basic); err != nil {
-			return err
+		vips := nftable.KeysOf(filter(r.vips, f.contains), netip.Addr.AsSlice)
+		vipSets = append(vipSets, nftable.Set{Name: f.vipSet, KeyType: f.addrType, Keys: vips})
+		portSets = append(portSets, f.openPorts(r.open))
+		for _, protocol := range slices.Sorted(maps.Values(protocolNumbers)) {
+			input.Rules = append(input.Rules, append(f.matchNewConnection(protocol), rejectFor(protocol)))
+			prerouting.Rules = append(prerouting.Rules, f.closeForwardedPorts(protocol, basic))
 		}
 	}
-	return c.Flush()
-}
-
-// newBatch returns a connection for a transaction with the given number of set elements. A
-// transaction is one datagram, and the default socket buffers hold only a few thousand elements.
-func newBatch(elements int) (*nftables.Conn, error) {
-	const bytesForRules, bytesPerElement = 256 << 10, 64
-	size := bytesForRules + elements*bytesPerElement
-	return nftables.New(nftables.WithSockOptions(func(c *netlink.Conn) error {
-		return errors.Join(c.SetWriteBuffer(size), c.SetReadBuffer(size))
-	}))
-}
-
-// closeHostPorts adds the family's set of VIPs and its rules in the chain input to the batch.
-func (f tableFamily) closeHostPorts(c *nftables.Conn, vips []netip.Addr) error {
-	set := &nftables.Set{Table: portTable, Name: f.vipSet, KeyType: f.addrType}
-	if err := replaceSet(c, set, slicesx.Map(filter(vips, f.contains), netip.Addr.AsSlice)); err != nil {
-		return err
+	if r.hostPortsOnly {
+		return &nftable.Content{Sets: vipSets, Chains: []nftable.Chain{input}}
 	}
-	chain := addChain(c, "input", nftables.ChainHookInput, *nftables.ChainPriorityFilter)
-	for _, protocol := range slices.Sorted(maps.Values(protocolNumbers)) {
-		exprs := append(f.matchNewConnection(protocol), rejectFor(protocol))
-		c.AddRule(&nftables.Rule{Table: portTable, Chain: chain, Exprs: exprs})
-	}
-	return nil
+	return &nftable.Content{Sets: append(vipSets, portSets...), Chains: []nftable.Chain{input, prerouting}}
 }
 
-// closeForwardedPorts adds the family's set of open ports and its rules in the chain prerouting to
-// the batch.
-func (f tableFamily) closeForwardedPorts(c *nftables.Conn, open map[vipPort]bool, basic bool) error {
-	var keys [][]byte
+// openPorts returns the family's set of open ports.
+func (f tableFamily) openPorts(open map[vipPort]bool) nftable.Set {
+	keys := nftable.Keys{}
 	for p := range open {
 		if f.contains(p.vip) {
-			keys = append(keys, p.key())
+			keys[string(p.key())] = true
 		}
 	}
 	keyType := nftables.MustConcatSetType(f.addrType, nftables.TypeInetProto, nftables.TypeInetService)
-	if err := replaceSet(c, &nftables.Set{Table: portTable, Name: f.portSet, KeyType: keyType}, keys); err != nil {
-		return err
-	}
-	chain := addChain(c, "prerouting", nftables.ChainHookPrerouting, beforeDNAT)
-	for _, protocol := range slices.Sorted(maps.Values(protocolNumbers)) {
-		exprs := append(f.matchNewConnection(protocol), f.matchClosedPort()...)
-		if basic {
-			exprs = append(exprs, &expr.Verdict{Kind: expr.VerdictDrop})
-		} else {
-			exprs = append(exprs,
-				&expr.Fib{Register: 1, FlagDADDR: true, ResultADDRTYPE: true},
-				&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: binaryutil.NativeEndian.PutUint32(unix.RTN_LOCAL)},
-				rejectFor(protocol))
-		}
-		c.AddRule(&nftables.Rule{Table: portTable, Chain: chain, Exprs: exprs})
-	}
-	return nil
+	return nftable.Set{Name: f.portSet, KeyType: keyType, Keys: keys}
 }
 
-// addChain adds a filter chain to portTable, unless the chain exists.
-func addChain(c *nftables.Conn, name string, hook *nftables.ChainHook, p nftables.ChainPriority) *nftables.Chain {
-	return c.AddChain(&nftables.Chain{
-		Table:    portTable,
-		Name:     name,
-		Type:     nftables.ChainTypeFilter,
-		Hooknum:  hook,
-		Priority: &p,
-	})
+// closeForwardedPorts returns the family's rule for one protocol in the chain prerouting.
+func (f tableFamily) closeForwardedPorts(protocol byte, basic bool) []expr.Any {
+	rule := append(f.matchNewConnection(protocol), f.matchClosedPort()...)
+	if basic {
+		return append(rule, &expr.Verdict{Kind: expr.VerdictDrop})
+	}
+	return append(rule,
+		&expr.Fib{Register: 1, FlagDADDR: true, ResultADDRTYPE: true},
+		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: binaryutil.NativeEndian.PutUint32(unix.RTN_LOCAL)},
+		rejectFor(protocol))
 }
 
 // matchNewConnection matches packets that start a connection to a VIP. Other packets must pass,
@@ -208,15 +144,9 @@ func (f tableFamily) matchNewConnection(protocol byte) []expr.Any {
 		&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: 1},
 		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte{protocol}},
 		&expr.Ct{Key: expr.CtKeySTATE, Register: 1},
-		&expr.Bitwise{
-			SourceRegister: 1,
-			DestRegister:   1,
-			Len:            4,
-			Mask:           binaryutil.NativeEndian.PutUint32(expr.CtStateBitNEW),
-			Xor:            make([]byte, 4),
-		},
+		nftable.Bitwise(expr.CtStateBitNEW, 0),
 		&expr.Cmp{Op: expr.CmpOpNeq, Register: 1, Data: make([]byte, 4)},
-		f.loadDestination(1),
+		f.loadDestination(),
 		&expr.Lookup{SourceRegister: 1, SetName: f.vipSet},
 	}
 }
@@ -224,18 +154,19 @@ func (f tableFamily) matchNewConnection(protocol byte) []expr.Any {
 // matchClosedPort matches packets whose destination is not in the set of open ports.
 func (f tableFamily) matchClosedPort() []expr.Any {
 	const portOffset = 2 // of the destination port in TCP, UDP and SCTP headers
-	afterAddr := unix.NFT_REG32_00 + f.addrType.Bytes/registerLen
+	protocolRegister := nftable.Register(f.addrType.Bytes)
+	portRegister := nftable.Register(f.addrType.Bytes + registerLen)
 	return []expr.Any{
-		f.loadDestination(unix.NFT_REG32_00),
-		&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: afterAddr},
-		&expr.Payload{DestRegister: afterAddr + 1, Base: expr.PayloadBaseTransportHeader, Offset: portOffset, Len: 2},
-		&expr.Lookup{SourceRegister: unix.NFT_REG32_00, SetName: f.portSet, Invert: true},
+		f.loadDestination(),
+		&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: protocolRegister},
+		&expr.Payload{DestRegister: portRegister, Base: expr.PayloadBaseTransportHeader, Offset: portOffset, Len: 2},
+		&expr.Lookup{SourceRegister: 1, SetName: f.portSet, Invert: true},
 	}
 }
 
-func (f tableFamily) loadDestination(register uint32) expr.Any {
+func (f tableFamily) loadDestination() expr.Any {
 	return &expr.Payload{
-		DestRegister: register,
+		DestRegister: 1,
 		Base:         expr.PayloadBaseNetworkHeader,
 		Offset:       f.addrOffset,
 		Len:          f.addrType.Bytes,
@@ -247,17 +178,4 @@ func rejectFor(protocol byte) expr.Any {
 		return &expr.Reject{Type: unix.NFT_REJECT_TCP_RST}
 	}
 	return &expr.Reject{Type: unix.NFT_REJECT_ICMPX_UNREACH, Code: unix.NFT_REJECT_ICMPX_PORT_UNREACH}
-}
-
-// replaceSet adds a set with exactly the given keys to the batch. The set may exist already.
-func replaceSet(c *nftables.Conn, set *nftables.Set, keys [][]byte) error {
-	err := c.AddSet(set, nil)
-	c.FlushSet(set)
-	// Add the keys in chunks: netlink limits both the size of a message and the replies to a batch
-	// of messages.
-	for chunk := range slices.Chunk(keys, 500) {
-		elements := slicesx.Map(chunk, func(key []byte) nftables.SetElement { return nftables.SetElement{Key: key} })
-		err = errors.Join(err, c.SetAddElements(set, elements))
-	}
-	return err
 }

@@ -7,10 +7,12 @@ import (
 	"net"
 	"net/netip"
 	"os/exec"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/tests/testutil/nstest"
 )
@@ -47,17 +49,19 @@ func newPortLab(t *testing.T, subnet netip.Prefix) *portLab {
 }
 
 func (l *portLab) nft(command string) {
-	l.node.Run(l.t, func() error {
-		if out, err := exec.Command("nft", command).CombinedOutput(); err != nil {
-			return fmt.Errorf("nft %s: %w\n%s", command, err, out)
-		}
-		return nil
-	})
+	l.t.Helper()
+	l.node.NFT(l.t, command)
 }
 
 func (l *portLab) sync(f *firewall, in firewallInput) {
 	l.t.Helper()
 	l.node.Run(l.t, func() error { return f.sync(in) })
+}
+
+// write writes the rules as another run of the program would.
+func (l *portLab) write(r portRules, basic bool) {
+	l.t.Helper()
+	l.node.Run(l.t, func() error { return newFirewall().portTable.Set(r.content(basic)) })
 }
 
 // sctpInit returns an SCTP packet with an INIT chunk (RFC 9260, section 3.3.2).
@@ -129,8 +133,8 @@ func TestPortFilter(t *testing.T) {
 			withoutAPI := servingInput(vips)
 			withoutAPI.servicesKnown = false
 
-			l.node.Run(t, func() error { return writePortRules(portRules{vips: vips, hostPortsOnly: true}, false) })
-			f := new(firewall)
+			l.write(portRules{vips: vips, hostPortsOnly: true}, false)
+			f := newFirewall()
 			l.sync(f, withoutAPI)
 			l.expect("upgraded without the API server", 80, true)
 			l.sync(f, servingInput(vips, 80, 30080))
@@ -138,17 +142,17 @@ func TestPortFilter(t *testing.T) {
 			l.sync(f, servingInput(vips, 80))
 			l.expectFiltered("after a port was removed")
 
-			f = new(firewall)
+			f = newFirewall()
 			l.sync(f, withoutAPI)
 			l.expectFiltered("restarted without the API server")
 			l.nft("delete table inet " + firewallTable)
 			l.sync(f, withoutAPI)
 			l.expectFiltered("after the table was deleted")
-			l.node.Run(t, func() error { return writePortRules(f.rules, true) })
+			l.write(f.rules, true)
 			l.expectFiltered("with the basic rules")
 
 			l.nft("delete table inet " + firewallTable)
-			l.sync(new(firewall), withoutAPI)
+			l.sync(newFirewall(), withoutAPI)
 			l.expect("rebooted without the API server", 30080, false)
 
 			removeVIP := exec.Command("ip", "address", "flush", "dev", "eth0", "to", l.vip.String())
@@ -165,16 +169,87 @@ func TestLargestPortTable(t *testing.T) {
 	for a := l.vip; len(vips) < config.MaxGroups; a = a.Next() {
 		vips = append(vips, a)
 	}
-	f := new(firewall)
+	f := newFirewall()
 	l.sync(f, servingInput(vips, 81, 82, 83, 84, 85))
 	l.sync(f, servingInput(vips, 80, 81, 82, 83, 84))
 	l.expectFiltered("with the largest configuration")
 	l.node.Run(t, func() error {
-		got, err := readPortRules()
+		got, err := readPortRules(f.portTable)
 		if !got.equal(f.rules) {
 			t.Errorf("readPortRules() returned %d VIPs and %d ports, want the %d and %d that were written",
 				len(got.vips), len(got.open), len(f.rules.vips), len(f.rules.open))
 		}
 		return err
 	})
+}
+
+// confinedInput is like servingInput, and confines ARP for the VIP to the named interfaces.
+func confinedInput(vip netip.Addr, port int32, names ...string) firewallInput {
+	in := servingInput([]netip.Addr{vip}, port)
+	in.interfaces = map[netip.Addr]vipInterfaces{vip: {ARP: names}}
+	return in
+}
+
+// TestSavedRuleset saves the node's firewall with `nft list ruleset`. The copy must load anywhere,
+// and the next pass must replace it.
+func TestSavedRuleset(t *testing.T) {
+	l := newPortLab(t, netip.MustParsePrefix("192.0.2.0/24"))
+	l.nft("flush ruleset")
+	f := newFirewall()
+	inputs := []firewallInput{
+		confinedInput(l.vip, 80, "eth0", "eth1", "5"),
+		confinedInput(l.vip.Next(), 81, "bond0.7"),
+		confinedInput(l.vip, 82),
+		{status: nodestatus.Status{Quorum: true}, interfaces: map[netip.Addr]vipInterfaces{}},
+	}
+	var copies []string
+	for _, in := range inputs {
+		l.sync(f, in)
+		saved := l.node.Ruleset(t)
+		nstest.New(t).NFT(t, saved)
+		copies = append(copies, saved)
+	}
+	for i, in := range inputs {
+		l.sync(f, in)
+		for _, saved := range copies {
+			for _, first := range []string{"", "flush ruleset\n"} {
+				l.nft(first + saved)
+				l.sync(f, firewallInput{}) // the daemon is unreachable
+				if got := l.node.Ruleset(t); got != copies[i] {
+					t.Fatalf("ruleset after a pass:\n%s\nwant:\n%s\nThe loaded copy was:\n%s", got, copies[i], first+saved)
+				}
+			}
+		}
+		before := l.node.Handles(t)
+		l.sync(f, in)
+		l.sync(newFirewall(), in)
+		if after := l.node.Handles(t); !slices.Equal(after, before) {
+			t.Errorf("handles after passes over intact tables = %q, want %q", after, before)
+		}
+	}
+}
+
+// TestConfineARP checks the rules for ARP with names that nft cannot load.
+func TestConfineARP(t *testing.T) {
+	l := newPortLab(t, netip.MustParsePrefix("192.0.2.0/24"))
+	l.node.SetSysctls(t, "net.ipv4.conf.all.rp_filter=0", "net.ipv4.conf.default.rp_filter=0")
+	links := map[string]bool{"plain": true, `a"b`: true, "c*": true, `d\*`: true, "c0": false}
+	allowed := []string{"a-name-that-is-too-long", `missing"`}
+	for name, isAllowed := range links {
+		nstest.Connect(t, l.client, name, l.node, name)
+		if isAllowed {
+			allowed = append(allowed, name)
+		}
+	}
+	l.sync(newFirewall(), confinedInput(l.vip, 80, allowed...))
+	nstest.New(t).NFT(t, l.node.Ruleset(t))
+	for name, want := range links {
+		wait := nstest.QuietPeriod
+		if want {
+			wait = nstest.LongTimeout
+		}
+		if _, got := nstest.ProbeAddr(t, l.client.ListenPacket(t, name), l.client.MAC(t, name), l.vip, wait); got != want {
+			t.Errorf("the node replies to ARP for the VIP on %s = %t, want %t", name, got, want)
+		}
+	}
 }

@@ -1,7 +1,9 @@
 package main
 
 import (
+	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"net/netip"
 	"slices"
@@ -138,6 +140,19 @@ func TestNewVIPAvoidsLateMember(t *testing.T) {
 	f.settle()
 	if got := f.group(added).Priority; len(got) > 0 {
 		t.Errorf("priorities of the new VIP after n2 has confirmed = %v, want none", got)
+	}
+}
+
+func TestFirewallIsRestoredWithoutDaemon(t *testing.T) {
+	f := newFixture(t)
+	synced := false
+	f.syncFirewall = func(firewallInput) error {
+		synced = true
+		return nil
+	}
+	f.cluster.statusErr = io.EOF
+	if err := f.pass(); !errors.Is(err, io.EOF) || !synced {
+		t.Errorf("pass without a daemon = %v, synced the firewall = %t; want %v and true", err, synced, io.EOF)
 	}
 }
 
