@@ -216,7 +216,8 @@ func TestSavedRuleset(t *testing.T) {
 				l.nft(first + saved)
 				l.sync(f, firewallInput{}) // the daemon is unreachable
 				if got := l.node.Ruleset(t); got != copies[i] {
-					t.Fatalf("ruleset after a pass:\n%s\nwant:\n%s\nThe loaded copy was:\n%s", got, copies[i], first+saved)
+					t.Fatalf("ruleset after a pass:\n%s\nwant:\n%s\nThe loaded copy was:\n%s",
+						got, copies[i], first+saved)
 				}
 			}
 		}
@@ -248,7 +249,8 @@ func TestConfineARP(t *testing.T) {
 		if want {
 			wait = nstest.LongTimeout
 		}
-		if _, got := nstest.ProbeAddr(t, l.client.ListenPacket(t, name), l.client.MAC(t, name), l.vip, wait); got != want {
+		conn := l.client.ListenPacket(t, name)
+		if _, got := nstest.ProbeAddr(t, conn, l.client.MAC(t, name), l.vip, wait); got != want {
 			t.Errorf("the node replies to ARP for the VIP on %s = %t, want %t", name, got, want)
 		}
 	}

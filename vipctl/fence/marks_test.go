@@ -56,7 +56,8 @@ func (n *network) checkPriority(t *testing.T, match, want string, send func()) {
 	var right, wrong int
 	nstest.Eventually(t, "a packet with "+match+" leaves the host", func() bool {
 		send()
-		counters := regexp.MustCompile(`packets (\d+)`).FindAllStringSubmatch(n.member.NFT(t, "list table netdev look"), 2)
+		table := n.member.NFT(t, "list table netdev look")
+		counters := regexp.MustCompile(`packets (\d+)`).FindAllStringSubmatch(table, 2)
 		right = must.Get(strconv.Atoi(counters[0][1]))(t)
 		wrong = must.Get(strconv.Atoi(counters[1][1]))(t)
 		return right+wrong > 0

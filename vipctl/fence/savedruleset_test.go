@@ -63,7 +63,8 @@ func TestStaleCopyIsReplaced(t *testing.T) {
 			s.host.NFT(t, first+saved)
 			fullScan(t, s.host, s.fence)
 			if got := s.host.Ruleset(t, "--stateless"); got != want {
-				t.Fatalf("nftables ruleset after a scan:\n%s\nwant:\n%s\nThe loaded copy was:\n%s", got, want, first+saved)
+				t.Fatalf("nftables ruleset after a scan:\n%s\nwant:\n%s\nThe loaded copy was:\n%s",
+					got, want, first+saved)
 			}
 		}
 	}

@@ -164,7 +164,7 @@ var hostCatalog = map[string]catalogEntry{
 	"packet-priority": {
 		cause: "An nftables rule sets the priority of outgoing packets after quorate has stored a mark in it, " +
 			"for example in an `egress` chain of the `netdev` family.",
-		impact: "If an interface changes its MAC address while the daemon is frozen or dead, this host can answer " +
+		impact: "if an interface changes its MAC address while the daemon is frozen or dead, this host can answer " +
 			"for a VIP that another node holds",
 		advice: "set the priority in an `output` or `postrouting` chain of the family `arp`, `ip`, `ip6` or `inet`, " +
 			"with a chain priority below 2147483645",

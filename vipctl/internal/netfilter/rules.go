@@ -116,9 +116,9 @@ func addressSet(name string, keyType nftables.SetDatatype, addrs []netip.Addr) n
 	return nftable.Set{Name: name, KeyType: keyType, Keys: nftable.KeysOf(withLength(addrs, keyType.Bytes), encode)}
 }
 
-// targetSets returns the IPv6 addresses among addrs as inline sets of numbers. nft 1.0.6 has no name
-// for the target of a Neighbor Advertisement, and cannot load a rule that looks up such a field in
-// a set of addresses.
+// targetSets returns the IPv6 addresses among addrs as inline sets of numbers. nft 1.0.6 has no
+// name for the target of a Neighbor Advertisement, and cannot load a rule that looks up such a
+// field in a set of addresses.
 func targetSets(addrs []netip.Addr) (sets []nftable.Set) {
 	number := nftables.TypeInteger
 	number.Bytes = nftables.TypeIP6Addr.Bytes
