@@ -324,6 +324,7 @@ var mutants = []mutant{
 		body: `return nil`,
 		test: "./vipctl/fence TestPermanentVIPOnNewInterface",
 	},
+	{rule: "restore-changed-tables", body: `return false`, test: "./vipctl/fence TestStaleCopyIsReplaced"},
 	{rule: "track-uplink-changes", body: ``, test: "./vipctl/fence TestAttachAddsUplinks"},
 	{rule: "keep-newer-uplinks", body: ``, test: "./vipctl/fence TestUplinkChangesMAC"},
 	{rule: "keep-uplinks-until-configured", body: `return true`, test: "./internal/host TestEgressThroughVeth"},

@@ -68,6 +68,8 @@ func (f *Filter) SetARP(vips []netip.Addr, covered []int) error {
 
 // Changed reports whether another program has modified, deleted or added a table since the last Set
 // or Remove, as a firewall reload does. If so, the next Set restores that table.
+//
+//quorate:rule restore-changed-tables
 func (f *Filter) Changed() bool {
 	arpChanged := f.arp.Changed()
 	ipChanged := f.ip.Changed()
