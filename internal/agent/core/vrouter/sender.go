@@ -73,14 +73,15 @@ func (v View) mayHaveSettingsFor(member fsm.InstanceID, vr *VRouter, a sentAdver
 	if !v.Ports.usedPriorities.contains(st, a.Priority) {
 		return false
 	}
-	oldest, oldestIfHolding := v.oldestRevisions(member)
+	oldestWithLease, oldestIfHolding := v.oldestRevisions(member)
 	for _, r := range slices.Backward(st.Revisions) {
 		if r.Revision < oldestIfHolding {
 			break
 		}
 		for i := range r.Document.Groups {
 			def := &r.Document.Groups[i]
-			if vr.isAdvertOf(def, a) && (r.Revision >= oldest || def.OnQuorumLoss == fsm.QuorumLossHold) {
+			mayUse := r.Revision >= oldestWithLease || def.OnQuorumLoss == fsm.QuorumLossHold
+			if mayUse && vr.isAdvertOf(def, a) {
 				return true
 			}
 		}
@@ -89,8 +90,9 @@ func (v View) mayHaveSettingsFor(member fsm.InstanceID, vr *VRouter, a sentAdver
 }
 
 // oldestRevisions returns the oldest revision under which the member may be serving the group with
-// a lease, and the oldest under which it may be holding the group without a quorum.
-func (v View) oldestRevisions(member fsm.InstanceID) (withLease, holding uint64) {
+// a lease, and the oldest under which it may be holding the group without a quorum. Zero stands
+// for any revision.
+func (v View) oldestRevisions(member fsm.InstanceID) (withLease, ifHolding uint64) {
 	st := v.Shared.State
 	if applied := v.Shared.Peer(member).LatestApplied; applied != 0 {
 		revision := revisionAt(st, applied)

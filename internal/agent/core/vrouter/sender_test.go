@@ -169,6 +169,11 @@ func TestPriorityZeroFromMemberAddress(t *testing.T) {
 	if got := s.VIP().State; got != "active" {
 		t.Errorf("500ms after the external router resigned, state = %q, want active", got)
 	}
+	s.ReceiveAdvert(member, 254)
+	effects = s.EffectsDuring(func() { s.ReceiveAdvert(member, vrrpcompat.PriorityRelease) })
+	if got := coretest.Effects[Advertise](effects); len(got) > 0 {
+		t.Errorf("adverts in reply to priority 0 from the daemon that replaced the router = %v, want none", got)
+	}
 }
 
 // The speaker must learn its checksum variant from an external router at a member's address, and

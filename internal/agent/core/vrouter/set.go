@@ -182,6 +182,9 @@ func (v View) HandleAdvert(ev core.AdvertReceived) {
 		}
 		advert := sentAdvert{From: ev.From.WithZone(""), Priority: ev.Advert.Priority, Interval: ev.Advert.Interval}
 		if v.isOwnAdvert(vr, advert) {
+			if advert.From == vr.lastExternal.From {
+				vr.lastExternal = sentAdvert{} // the member's daemon has replaced the external router
+			}
 			continue
 		}
 		v.ExternalAdvertAt = v.Shared.Now
