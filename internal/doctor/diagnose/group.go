@@ -13,7 +13,10 @@ import (
 // IsOutranked reports whether the group is not being held because a VRRP router outside the cluster
 // takes precedence.
 func IsOutranked(v nodestatus.VIPStatus) bool {
-	return v.Problem != "" && v.VRRP != nil &&
+	if v.VRRP == nil { // such a group can yield together with another
+		return v.ProblemCode == nodestatus.CodeOutranked
+	}
+	return v.Problem != "" &&
 		slices.ContainsFunc(v.VRRP.Routers, func(r nodestatus.RouterStatus) bool {
 			return r.Outranked != nil && !r.Alarm
 		})

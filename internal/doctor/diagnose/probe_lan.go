@@ -104,10 +104,16 @@ func (e *evaluator) migrationPeer(group string) *doctor.ForeignRouter {
 
 // isMigrationPeerClaim reports whether the claim to a VIP comes from an Active VRRP router that
 // shares the group with the cluster, as during a migration from keepalived (see migrationPeer).
+// That router also holds the VIPs that it does not advertise.
 func (e *evaluator) isMigrationPeerClaim(c doctor.Claim) bool {
+	isClaimed := func(prefix string) bool { return strings.HasPrefix(prefix, c.Address+"/") }
 	return e.in.Status != nil && slices.ContainsFunc(e.in.Status.VIPs, func(v nodestatus.VIPStatus) bool {
+		hasVIP := slices.ContainsFunc(v.Addresses, isClaimed)
+		if v.VRRP == nil && IsOutranked(v) {
+			return hasVIP // the group may be on an interface where the router has another MAC address
+		}
 		r := e.migrationPeer(v.Name)
-		return r != nil && r.Active && r.MAC == c.MAC && slices.Contains(r.Addresses, c.Address)
+		return r != nil && r.Active && r.MAC == c.MAC && (hasVIP || slices.Contains(r.Addresses, c.Address))
 	})
 }
 

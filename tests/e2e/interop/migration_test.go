@@ -25,8 +25,8 @@ import (
 
 // guideKeepalivedConf returns the keepalived.conf of n1 or n2, the pair in docs/migrate.md. Each is
 // the master of one of the first two instances. The file also has features that are common in
-// practice: a password that keepalived truncates, a VIP that is excluded from adverts, unicast
-// adverts, and an IPv6 instance with VRRPv3 and a short interval.
+// practice: a password that keepalived truncates, VIPs of both families that are excluded from
+// adverts, unicast adverts, and an IPv6 instance with VRRPv3 and a short interval.
 func guideKeepalivedConf(n int) string {
 	web := strconv.Itoa(200 - 50*n)
 	db := strconv.Itoa(50 + 50*n)
@@ -38,7 +38,7 @@ func guideKeepalivedConf(n int) string {
 `
 	const v2 = "advert_int 1\n\tauthentication {\n\t\tauth_type PASS\n\t\tauth_pass a-long-password\n\t}\n\t"
 	for _, in := range [][]string{
-		{"web", "51", web, v2 + "virtual_ipaddress_excluded {\n\t\t" + excludedVIP.String() + "\n\t}",
+		{"web", "51", web, v2 + fmt.Sprintf("virtual_ipaddress_excluded {\n\t\t%s\n\t\t%s\n\t}", excludedVIP, companionVIP),
 			shadowVIP4.String()},
 		{"db", "52", db, v2 + fmt.Sprintf("unicast_src_ip 10.0.0.%d\n\tunicast_peer {\n\t\t10.0.0.%d\n\t}", n, 3-n),
 			dbVIP.String()},
@@ -63,11 +63,12 @@ func guideKeepalivedConf(n int) string {
 	return conf
 }
 
-// n2 is the master for dbVIP. The other two VIPs have the same master as the group web.
+// n2 is the master for dbVIP. The other VIPs have the same master as the group web.
 var (
-	dbVIP       = netip.MustParsePrefix("10.0.0.201/24")
-	guideVIP6   = netip.MustParsePrefix("2001:db8::f:1/64")
-	excludedVIP = netip.MustParsePrefix("10.0.0.202/24")
+	dbVIP        = netip.MustParsePrefix("10.0.0.201/24")
+	guideVIP6    = netip.MustParsePrefix("2001:db8::f:1/64")
+	excludedVIP  = netip.MustParsePrefix("10.0.0.202/24")
+	companionVIP = netip.MustParsePrefix("2001:db8::f:2/64") // the import gives it a group without VRRP
 )
 
 // A guideCommand is a command line of docs/migrate.md, and the host that its prompt names.
@@ -147,7 +148,7 @@ func runMigration(t *testing.T, run func(*migration)) {
 		hosts, all := newGuideHosts(t, l, guideKeepalivedConf(1), guideKeepalivedConf(2), "")
 		m := &migration{t: t, retry: retry, steps: guideSteps(t), hosts: hosts, edited: map[string]string{}}
 		m.wire = watchWire(t, addHost(t, l, "judge", proberNumber), all,
-			[]netip.Addr{shadowVIP4.Addr(), dbVIP.Addr(), guideVIP6.Addr(), excludedVIP.Addr()})
+			[]netip.Addr{shadowVIP4.Addr(), dbVIP.Addr(), guideVIP6.Addr(), excludedVIP.Addr(), companionVIP.Addr()})
 		hosts["n1"].run(t, "systemctl enable --now keepalived")
 		hosts["n2"].run(t, "systemctl enable --now keepalived")
 		m.awaitOwners(1)
@@ -262,7 +263,7 @@ func (m *migration) checkReached(number int, action string) {
 func (m *migration) awaitOwners(number int) {
 	m.t.Helper()
 	owners := guideOwners[number]
-	for _, vip := range []netip.Prefix{shadowVIP4, guideVIP6, excludedVIP} {
+	for _, vip := range []netip.Prefix{shadowVIP4, guideVIP6, excludedVIP, companionVIP} {
 		awaitOwner(m.t, m.wire, vip, m.hosts[owners[0]].Host)
 	}
 	awaitOwner(m.t, m.wire, dbVIP, m.hosts[owners[1]].Host)

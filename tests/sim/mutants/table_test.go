@@ -357,6 +357,11 @@ var mutants = []mutant{
 		body: `return len(v.membersAt(a.From)) > 0`,
 		test: "./tests/sim TestStories/keepalived-at-a-members-address",
 	},
+	{
+		rule: "companion-yields-with-advertiser",
+		body: `return nil, ""`,
+		test: "./tests/sim TestStories/companion-yields-with-its-group",
+	},
 
 	// At most one cluster with the same name.
 	{rule: "bootstrap-needs-all-known-nodes", body: `return nil`, test: "./election TestDecideFormation"},

@@ -46,8 +46,15 @@ func (g *group) Reannounce(addrs []vipctl.Address) {
 
 // OnExternalAdvert is called when a VRRP router outside the cluster advertises these addresses.
 // That router competes for them by VRRP, which is not an address conflict, so any conflict recorded
-// for them is cleared.
+// for them or for the group's companions is cleared.
 func (g *group) OnExternalAdvert(addrs []vipctl.Address) {
+	g.clearConflictOn(addrs)
+	for _, c := range g.links.companions {
+		c.clearConflictOn(c.resolved.addrs)
+	}
+}
+
+func (g *group) clearConflictOn(addrs []vipctl.Address) {
 	if g.fault.reason == election.UnfitConflict && slices.Contains(core.PlainAddrs(addrs), g.conflict.addr) {
 		g.fault = fault{}
 		g.conflict = conflict{}
@@ -58,6 +65,9 @@ func (g *group) OnExternalAdvert(addrs []vipctl.Address) {
 // vrrpBlockReason returns why other VRRP routers prevent this node from holding the group, or "" if
 // they do not. VRRP can stop a node from using its lease, but never allows it to serve without one.
 func (g *group) vrrpBlockReason() string {
+	if advertiser, reason := g.blockingAdvertiser(); advertiser != nil {
+		return reason
+	}
 	return g.readOnlyRouterView().BlockReason(g.resolved.conflictFree)
 }
 
@@ -65,6 +75,9 @@ func (g *group) vrrpBlockReason() string {
 func (g *group) addrsToProbe(addrs []vipctl.Address) []vipctl.Address {
 	if g.def.UsesBGP() {
 		return nil // a group announced by BGP has no LAN to probe
+	}
+	if g.advertiserHasSeenExternal() {
+		return nil
 	}
 	return g.vrrp.AddrsToProbe(g.def, addrs)
 }

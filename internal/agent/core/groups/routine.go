@@ -16,14 +16,15 @@ import (
 // machine is scheduled to run again.
 
 // isRoutine reports whether the group is settled and has nothing to report but its phase, and will
-// remain so until its state machine is scheduled. VRRP, BGP, before_active, owner-only health checks,
-// holding without a quorum and relayed connections rule that out, because their state changes with
-// time or with the reports of other nodes.
+// remain so until its state machine is scheduled. VRRP (also an advertiser's), BGP, before_active,
+// owner-only health checks, holding without a quorum and relayed connections rule that out, because
+// their state changes with time or with the reports of other nodes.
 func (g *group) isRoutine() bool {
 	if g.lifecycle.dirty || !g.groups.PreviousRun.Done || !g.isSettled() {
 		return false
 	}
-	if g.def.VRRP.ID != 0 || g.def.UsesBGP() || g.hasBeforeActive() || len(g.ownerOnlyChecks()) > 0 {
+	dependsOnVRRP := g.def.VRRP.ID != 0 || len(g.links.advertisers) > 0
+	if dependsOnVRRP || g.def.UsesBGP() || g.hasBeforeActive() || len(g.ownerOnlyChecks()) > 0 {
 		return false
 	}
 	if holdsOnQuorumLoss(g.def) || len(g.installed.leaving.Addrs) > 0 || len(g.lifecycle.relay.addrs) > 0 {

@@ -28,7 +28,11 @@ type takeover struct {
 // noteFenceOpened must be called before the lease for the current assignment counts as confirmed.
 func (g *group) noteFenceOpened() {
 	g.takeover.openedAt = g.shared.Now
-	byRouter := g.vrrp.ExternalAdvertAt != 0 && g.vrrp.ExternalAdvertAt >= g.takeover.servedUntil
+	advertAt := g.vrrp.ExternalAdvertAt
+	for _, a := range g.links.advertisers {
+		advertAt = max(advertAt, a.vrrp.ExternalAdvertAt)
+	}
+	byRouter := advertAt != 0 && advertAt >= g.takeover.servedUntil
 	servedEpoch := max(g.lifecycle.confirmedEpoch, g.takeover.inheritedEpoch)
 	byNode := !g.shared.Standalone && g.hadOtherOwnerSince(servedEpoch)
 	if byRouter || byNode {

@@ -276,6 +276,9 @@ func (v View) applyEffect(vr *VRouter, cause vrrpcompat.Event, e vrrpcompat.Effe
 	}
 }
 
+// ReasonOutranked is the BlockReason while an external router has the better claim to the VIPs.
+const ReasonOutranked = "outranked"
+
 // BlockReason returns why VRRP prevents this node from holding the group, or "" if it does not. The
 // argument free is true if it is already known that no other host uses the VIPs.
 func (v View) BlockReason(free bool) string {
@@ -292,7 +295,7 @@ func (v View) BlockReason(free bool) string {
 		// An external router may hold the VIPs, since no cluster node was seen to hold them.
 		return "listening"
 	case slices.ContainsFunc(v.Routers, func(vr *VRouter) bool { return !vr.Gate.Allows() }):
-		return "outranked"
+		return ReasonOutranked
 	}
 	return ""
 }
@@ -313,6 +316,11 @@ func (s *Set) AddrsToProbe(def *fsm.Group, addrs []vipctl.Address) []vipctl.Addr
 	return slices.DeleteFunc(slicesx.Difference(addrs, advertised), func(p vipctl.Address) bool {
 		return def.Specs[p.Prefix.Addr()].Unadvertised
 	})
+}
+
+// HasSeenExternal reports whether an external router has advertised any of the group's VIPs.
+func (s *Set) HasSeenExternal() bool {
+	return slices.ContainsFunc(s.Routers, func(vr *VRouter) bool { return vr.ExternalSeen })
 }
 
 // ExternalActiveUntil returns until when an external router counts as Active for any of the group's
