@@ -14,17 +14,17 @@ import (
 )
 
 // mismatchTexts holds the message and advice for each link state in which two nodes reject each
-// other. %[1]s is the node that differs, and %[2]s is the node that it differs from.
+// other. {node} is the node that differs, and {other} is the node that it differs from.
 var mismatchTexts = map[nodestatus.LinkState]struct{ message, advice string }{
-	"other-key": {"%[1]s has a different cluster key than %[2]s",
-		"copy the key_file of %[2]s to %[1]s, then restart quorate on %[1]s"},
-	"other-cluster": {"%[1]s has a different `cluster` name than %[2]s",
-		"set `cluster` on %[1]s to the name that %[2]s uses, then restart quorate on %[1]s"},
-	"other-version": {"%[1]s runs a version that is incompatible with that of %[2]s",
-		"install the same version on %[1]s as on %[2]s"},
-	"other-formation": {"%[1]s and %[2]s belong to different clusters with the same name",
+	"other-key": {"{node} has a different cluster key than {other}",
+		"copy the key_file of {other} to {node}, then restart quorate on {node}"},
+	"other-cluster": {"{node} has a different `cluster` name than {other}",
+		"set `cluster` on {node} to the name that {other} uses, then restart quorate on {node}"},
+	"other-version": {"{node} runs a version that is incompatible with that of {other}",
+		"install the same version on {node} as on {other}"},
+	"other-formation": {"{node} and {other} belong to different clusters with the same name",
 		"find out which cluster holds the VIPs, and keep that one: docs/findings.md#other-formation"},
-	"bad-certificate": {"%[1]s and %[2]s reject each other's certificate",
+	"bad-certificate": {"{node} and {other} reject each other's certificate",
 		"renew the expired certificate; if none has expired, check the clocks"},
 }
 
@@ -64,9 +64,11 @@ func findMismatch(s nodestatus.Status) (f Finding, found bool) {
 		caveat = "; if this node is the misconfigured one, do the reverse"
 	}
 	text := mismatchTexts[state]
-	message := fmt.Sprintf(text.message, differs, from)
-	advice := fmt.Sprintf(text.advice, differs, from) + caveat
-	f = newFinding(string(state), Warning, message, advice)
+	if strings.Contains(text.advice, "{node}") { // other advice has no direction to reverse
+		text.advice += caveat
+	}
+	nodes := strings.NewReplacer("{node}", differs, "{other}", from)
+	f = newFinding(string(state), Warning, nodes.Replace(text.message), nodes.Replace(text.advice))
 	if peerCluster := clusters[0]; peerCluster != "" {
 		f.Message += fmt.Sprintf(": this node uses %q, and the peer %q", s.Cluster, peerCluster)
 	}

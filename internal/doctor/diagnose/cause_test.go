@@ -163,3 +163,21 @@ func TestRootCauseComesFirst(t *testing.T) {
 		})
 	}
 }
+
+// TestMismatchTexts checks that every mismatch is reported without formatting residue, and that
+// only advice with a direction offers to reverse it.
+func TestMismatchTexts(t *testing.T) {
+	for state := range mismatchTexts {
+		f, _ := findMismatch(nodestatus.Status{Around: nodestatus.Around{
+			Links: []nodestatus.LinkStatus{{Address: "10.0.0.2:7950", State: state}},
+		}})
+		if !strings.Contains(f.Message, "10.0.0.2:7950") || strings.ContainsAny(f.Message+f.Advice, "%{}") {
+			t.Errorf("%s: message = %q, advice = %q; want the peer named and no formatting residue",
+				state, f.Message, f.Advice)
+		}
+		want := strings.Contains(f.Advice, "10.0.0.2:7950")
+		if got := strings.Contains(f.Advice, "do the reverse"); got != want {
+			t.Errorf("%s: advice %q offers the reverse = %t, want %t", state, f.Advice, got, want)
+		}
+	}
+}
