@@ -72,7 +72,7 @@ func Abandon(
 		elapsed := time.Since(start)
 		req.Forget = elapsed >= req.LeaseWait
 		resp, err := requestRecovery(ctx, network, t, req)
-		lost := !reached && errors.Is(err, errConnect) && ctx.Err() == nil
+		lost := !reached && errors.Is(err, ErrConnect) && ctx.Err() == nil
 		reached = reached || err == nil
 		switch {
 		case lost && req.Forget:

@@ -52,6 +52,9 @@ type RegisterRequest struct {
 	// RemovedWitnesses lists witness identities that were removed from this cluster. If the witness
 	// uses one of them in another cluster, this cluster was recovered from that one.
 	RemovedWitnesses []fsm.InstanceID `json:"removed_witnesses,omitempty"`
+	// Superseded is true if this cluster has stepped down in favor of another. The witness then
+	// ignores RemovedWitnesses in this and every later registration of the cluster.
+	Superseded bool `json:"superseded,omitempty"`
 	// Recovery turns the request into one from `quorate recover`. The other fields are then empty,
 	// so that a witness that does not know this field rejects the request and changes nothing.
 	Recovery *RecoveryRequest `json:"recovery,omitempty"`
@@ -70,6 +73,9 @@ type RegisterResponse struct {
 	// Problem describes a condition, such as a full disk, that keeps or may soon keep the witness
 	// from confirming anything even though it is reachable.
 	Problem string `json:"problem,omitempty"`
+	// RetryAfter is positive if the witness has kept a cluster that RemovedWitnesses identifies,
+	// because it has not been silent for long enough. The node registers again after this time.
+	RetryAfter time.Duration `json:"retry_after,omitempty"`
 	// Recovery is set in every reply to a request with Recovery, even if Error is set too.
 	Recovery *RecoveryResponse `json:"recovery,omitempty"`
 	// RTT is the round-trip time to the witness, as measured by the client.
@@ -89,8 +95,8 @@ func MeasureRTT(ctx context.Context, network peerlink.Network, t witnesstoken.To
 	return rtt, nil
 }
 
-// errConnect marks a failure to open a TCP connection to the witness.
-var errConnect = errors.New("connect to the witness")
+// ErrConnect marks a failure to open a TCP connection to the witness.
+var ErrConnect = errors.New("connect to the witness")
 
 // dial opens a TLS connection for a registration and verifies that the server's key matches the
 // token. It also returns the round-trip time, measured as the duration of the TCP connect.
@@ -99,7 +105,7 @@ func dial(ctx context.Context, network peerlink.Network, t witnesstoken.Token) (
 	conn, err := WithPreface(fsm.ClusterID{}, network).Dial(ctx, t.Addr)
 	rtt := time.Since(start)
 	if err != nil {
-		return nil, 0, fmt.Errorf("%w at %s: %w", errConnect, t.Addr, err)
+		return nil, 0, fmt.Errorf("%w at %s: %w", ErrConnect, t.Addr, err)
 	}
 	// PublicKeyTLS can fail only when it is given a private key, and none is passed here.
 	tlsConfig, _ := peerlink.PublicKeyTLS(nil, func(key ed25519.PublicKey) error {

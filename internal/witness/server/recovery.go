@@ -41,13 +41,19 @@ func (s *Server) handleRecovery(req witness.RecoveryRequest) (witness.RecoveryRe
 		return witness.RecoveryResponse{}, fmt.Errorf("%w; check key_file, or run `quorate witness forget %s` on the "+
 			"witness host", err, req.Cluster.Short())
 	}
-	required := t.requiredSilence(req.LeaseWait)
+	return s.forgetIfSilent(t, req.LeaseWait, req.Forget)
+}
+
+// forgetIfSilent reports how long the cluster of t has been silent. If forget is set and the
+// silence is long enough, it forgets the cluster. The caller must hold s.mu.
+func (s *Server) forgetIfSilent(t *tenant, leaseWait time.Duration, forget bool) (witness.RecoveryResponse, error) {
+	required := t.requiredSilence(leaseWait)
 
 	// Check and stop under one lock, so that no lease is confirmed in between.
 	t.coreMu.Lock()
 	last := t.lastContact.Load()
 	silence := time.Since(last.at)
-	forget := req.Forget && silence >= required
+	forget = forget && silence >= required
 	if forget {
 		t.cancel(errStopped)
 	}
@@ -74,10 +80,19 @@ func (t *tenant) requiredSilence(leaseWait time.Duration) time.Duration {
 	return max(silenceTimeout, leaseWait, election.AddDriftMargin(bound))
 }
 
-// forgetPredecessors forgets the clusters from which the registering one was recovered while the
-// witness was unreachable. Only a recovery lets a cluster list, among its removed nodes, the
-// identity that the witness has in another cluster with the same key. The caller must hold s.mu.
-func (s *Server) forgetPredecessors(req witness.RegisterRequest, keys peerlink.Keys) error {
+// forgetPredecessors forgets the silent clusters from which the registering one was recovered while
+// the witness was unreachable. Only a recovery lets a cluster list, among its removed nodes, the
+// identity that the witness has in another cluster with the same key.
+//
+// If such a cluster remains, retryAfter is the earliest time at which it can be forgotten. The
+// witness does not do that by itself, because the registering cluster may be superseded by then.
+// The caller must hold s.mu.
+func (s *Server) forgetPredecessors(
+	req witness.RegisterRequest, keys peerlink.Keys,
+) (retryAfter time.Duration, _ error) {
+	if s.wasSuperseded(req) {
+		return 0, nil
+	}
 	for id, t := range s.tenants {
 		if id == req.Cluster || t.dir == nil || !slices.Contains(req.RemovedWitnesses, t.dir.Instance()) {
 			continue
@@ -85,11 +100,23 @@ func (s *Server) forgetPredecessors(req witness.RegisterRequest, keys peerlink.K
 		if t.authenticate(keys, req.PreviousKeys) != nil {
 			continue
 		}
-		if err := s.forgetRecovered(t); err != nil {
-			return err
+		resp, err := s.forgetIfSilent(t, 0, true)
+		if err != nil {
+			return 0, err
+		}
+		if resp.Remaining > 0 && (retryAfter == 0 || resp.Remaining < retryAfter) {
+			retryAfter = resp.Remaining
 		}
 	}
-	return nil
+	return retryAfter, nil
+}
+
+// wasSuperseded reports whether any node of the registering cluster has said that the cluster is
+// superseded. Its predecessor may then be the one that serves, and must outlast any outage. A node
+// that was off at the time does not know this. The caller must hold s.mu.
+func (s *Server) wasSuperseded(req witness.RegisterRequest) bool {
+	t := s.tenants[req.Cluster]
+	return req.Superseded || t != nil && t.meta.Superseded
 }
 
 // forgetRecovered deletes the witness's identity and votes in a cluster that a recovery replaces.

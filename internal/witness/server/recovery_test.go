@@ -41,10 +41,7 @@ func TestRecoveryRequest(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			c := &fakeCluster{t, w.Token(), fsm.ClusterID{byte(i + 1)}}
 			before, _ := c.register(witness.RegisterRequest{}, key)
-			w.mu.Lock()
-			tn := w.tenants[c.id]
-			w.mu.Unlock()
-			tn.lastContact.Store(&contact{at: time.Now().Add(-tt.silence)})
+			tn := backdateContact(w, c.id, tt.silence)
 			must.Do(t, tn.dir.SetMaxLeaseBound(tt.confirmed))
 			tt.req.Cluster = c.id
 
@@ -72,6 +69,7 @@ func TestRemovedWitnessesNeedTheKey(t *testing.T) {
 	key := peerlink.NewKey()
 	old := &fakeCluster{t, w.Token(), fsm.ClusterID{1}}
 	identity, _ := old.register(witness.RegisterRequest{}, key)
+	backdateContact(w, old.id, time.Hour)
 	naming := witness.RegisterRequest{RemovedWitnesses: []fsm.InstanceID{identity}}
 
 	(&fakeCluster{t, w.Token(), fsm.ClusterID{2}}).register(naming, peerlink.NewKey())
@@ -84,4 +82,64 @@ func TestRemovedWitnessesNeedTheKey(t *testing.T) {
 	if got, _ := old.register(witness.RegisterRequest{}, key); got == identity {
 		t.Errorf("identity after the recovered cluster has registered = %s, want a new one", got.Short())
 	}
+}
+
+// TestPredecessorIsForgottenOnlyWhenSilent checks that the registration of a recovered cluster is
+// subject to the same silence as `quorate recover`, and that the reply says when to try again.
+func TestPredecessorIsForgottenOnlyWhenSilent(t *testing.T) {
+	w, stop := serve(t, t.TempDir(), freePort(t), 9)
+	defer stop()
+	key := peerlink.NewKey()
+	old := &fakeCluster{t, w.Token(), fsm.ClusterID{1}}
+	identity, _ := old.register(witness.RegisterRequest{}, key)
+	must.Do(t, backdateContact(w, old.id, time.Hour).dir.SetMaxLeaseBound(2*time.Hour))
+
+	resp := must.Get(register(t, w.Token(), witness.RegisterRequest{
+		Cluster:          fsm.ClusterID{2},
+		Name:             "shop",
+		Keys:             string(peerlink.Keys{key}.Text()),
+		RemovedWitnesses: []fsm.InstanceID{identity},
+	}))(t)
+
+	if resp.RetryAfter < 30*time.Minute || resp.RetryAfter > 90*time.Minute {
+		t.Errorf("RetryAfter = %v, want about 1h, the rest of the longest lease", resp.RetryAfter)
+	}
+	if got, _ := old.register(witness.RegisterRequest{}, key); got != identity {
+		t.Errorf("identity in a cluster that may hold a lease = %s, want still %s", got.Short(), identity.Short())
+	}
+}
+
+// TestSupersededClusterReplacesNothing checks that a node that has missed the supersession of its
+// recovered cluster cannot make the witness forget the surviving cluster during an outage.
+func TestSupersededClusterReplacesNothing(t *testing.T) {
+	dir := t.TempDir()
+	at := freePort(t)
+	w, stop := serve(t, dir, at, 9)
+	key := peerlink.NewKey()
+	old := &fakeCluster{t, w.Token(), fsm.ClusterID{1}}
+	identity, _ := old.register(witness.RegisterRequest{}, key)
+	recovered := &fakeCluster{t, w.Token(), fsm.ClusterID{2}}
+	recovered.register(witness.RegisterRequest{}, key)
+	rejected, _ := recovered.register(witness.RegisterRequest{Superseded: true}, key)
+	stop()
+	w, stop = serve(t, dir, at, 9)
+	defer stop()
+	recovered.register(witness.RegisterRequest{RejectedInstance: rejected}, key)
+	backdateContact(w, old.id, time.Hour)
+
+	recovered.register(witness.RegisterRequest{RemovedWitnesses: []fsm.InstanceID{identity}}, key)
+
+	if got, _ := old.register(witness.RegisterRequest{}, key); got != identity {
+		t.Errorf("identity in the surviving cluster = %s, want still %s", got.Short(), identity.Short())
+	}
+}
+
+// backdateContact makes a cluster appear to have been silent for the given time, and returns its
+// tenant.
+func backdateContact(w *Server, id fsm.ClusterID, silence time.Duration) *tenant {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	tn := w.tenants[id]
+	tn.lastContact.Store(&contact{at: time.Now().Add(-silence)})
+	return tn
 }

@@ -130,6 +130,11 @@ func (c *testCluster) recover(h *host) {
 			c.fail("Abandon() on %s = %t, %v; want %t, nil", h.name(), forgotten, err, running)
 		}
 	}
+	c.recoverDataDir(h)
+}
+
+// recoverDataDir makes the stopped host h the only member of a new cluster.
+func (c *testCluster) recoverDataDir(h *host) {
 	dir, err := raftnode.OpenDataDir(h.dir)
 	if err == nil {
 		id := fsm.ClusterID{byte(c.rng.IntN(256)), byte(h.i + 1)}

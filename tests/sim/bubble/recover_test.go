@@ -9,8 +9,13 @@ import (
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/witness"
 )
+
+// forgetBound limits the time from the start of the witness until it forgets a silent cluster that
+// was recovered without it: ten seconds of silence, and the next registration.
+const forgetBound = 13 * time.Second
 
 // abandonAtWitness does what `quorate recover` does at the shared witness, on the stopped host h.
 func (c *testCluster) abandonAtWitness(h *host) (forgotten bool, err error) {
@@ -99,6 +104,7 @@ func TestLostHostReturnsAfterRecovery(t *testing.T) {
 		{name: "the witness keeps running"},
 		{name: "the witness restarts", restarts: true},
 		{name: "the witness misses the recovery", downInRecovery: true},
+		{name: "the witness misses the recovery and restarts", downInRecovery: true, restarts: true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			forEachPair(t, func(c *testCluster, w *sharedWitness) {
@@ -114,11 +120,11 @@ func TestLostHostReturnsAfterRecovery(t *testing.T) {
 					w.kill()
 				}
 				c.recover(survivor)
-				if tt.restarts {
-					w.kill()
-					w.start()
-				}
 				if !tt.downInRecovery {
+					if tt.restarts {
+						w.kill()
+						w.start()
+					}
 					lost.start() // before the recovered host registers with the witness
 					c.run(voteBound)
 					if c.checker.holder(vips[0]) != nil {
@@ -129,13 +135,78 @@ func TestLostHostReturnsAfterRecovery(t *testing.T) {
 				c.settle(settleBound)
 				if tt.downInRecovery {
 					w.start()
-					c.run(10 * time.Second)
+					if tt.restarts {
+						c.run(forgetBound / 2)
+						w.kill()
+						w.start()
+					}
+					c.run(forgetBound)
 					lost.start()
 				}
 				c.run(voteBound)
 				if owner := c.owner(); owner != survivor {
 					c.fail("owner after %s has returned = %s, want %s", lost.name(), owner.name(), survivor.name())
 				}
+			})
+		})
+	}
+}
+
+// TestRecoveredHostReturnsToServingCluster recovers a host that reaches neither the other host nor
+// the witness, which keep serving. The recovered cluster cannot serve and is superseded. The
+// witness must keep its vote in the old cluster, even through a later power cut of the other host.
+func TestRecoveredHostReturnsToServingCluster(t *testing.T) {
+	for _, tt := range []struct {
+		name string
+		lead time.Duration // how long the recovered host reaches only the witness
+	}{
+		{name: "the whole network returns"},
+		{name: "the witness is reached first", lead: 2 * forgetBound},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			forEachPair(t, func(c *testCluster, w *sharedWitness) {
+				c.form()
+				c.awaitThreeVoters()
+				c.run(5 * time.Second)
+				serving := c.owner()
+				h := c.hosts[1-serving.i]
+				if err := h.proc.member.Agent().Drain(context.Background(), h.name(), true, "test"); err != nil {
+					c.fail("Drain(%s) failed: %v", h.name(), err)
+				}
+				c.run(5 * time.Second)
+				h.proc.kill(true)
+				c.settle(settleBound)
+				c.blockPair(h, serving)
+				c.net.setBlocked(h.addr.Addr(), w.at.Addr(), true)
+				if forgotten, err := c.abandonAtWitness(h); forgotten || err != nil {
+					c.fail("Abandon() without a path to the witness = %t, %v; want false, nil", forgotten, err)
+				}
+				c.recoverDataDir(h)
+				h.start()
+				c.run(5 * time.Second)
+				wantServing := func(after string) {
+					if c.checker.holder(vips[0]) != serving.kernel {
+						c.fail("%s does not hold the VIP after %s, want it to serve with the witness", serving.name(), after)
+					}
+				}
+
+				c.net.setBlocked(h.addr.Addr(), w.at.Addr(), false)
+				c.run(tt.lead)
+				c.net.healAll()
+				c.await(h.name()+" to be superseded", voteBound, func() bool {
+					return h.status().State == nodestatus.NodeSuperseded
+				})
+				c.run(forgetBound)
+				wantServing("the recovered host has returned")
+
+				serving.proc.kill(true)
+				c.run(forgetBound)
+				h.proc.kill(true)
+				h.start()
+				c.run(forgetBound)
+				serving.start()
+				c.run(voteBound)
+				wantServing("a power cut")
 			})
 		})
 	}
