@@ -20,28 +20,56 @@ import (
 
 const lostWitnessTopic = "docs/disaster-recovery.md#recover-while-the-shared-witness-is-unreachable"
 
-// locateSharedWitness returns the token of the configured shared witness, which is zero if there is
-// none. While the witness changes its address, the cluster's record has the old one. If the witness
-// still replies there, the result has that address.
-func locateSharedWitness(ctx context.Context, cfg *config.Config, others []fsm.Node) witnesstoken.Token {
+// A sharedWitness is the shared witness as recover finds it. Its token is zero if none is
+// configured.
+type sharedWitness struct {
+	token       witnesstoken.Token
+	unreachable bool // it accepted no connection
+}
+
+// locateSharedWitness contacts the configured shared witness. While the witness changes its
+// address, the cluster's record has the old one. If the witness still replies there, the result has
+// that address.
+func locateSharedWitness(ctx context.Context, cfg *config.Config, others []fsm.Node) sharedWitness {
+	if cfg.Witness.IsZero() {
+		return sharedWitness{}
+	}
 	for _, n := range others {
-		if cfg.Witness.IsZero() || n.Role != fsm.Witness || n.Address == cfg.Witness.Addr {
+		if n.Role != fsm.Witness || n.Address == cfg.Witness.Addr {
 			continue
 		}
 		token := cfg.Witness
 		token.Addr = n.Address
 		if _, err := witness.MeasureRTT(ctx, recoveryNetwork(cfg), token); err == nil {
-			return token
+			return sharedWitness{token: token}
 		}
 	}
-	return cfg.Witness
+	// Any other error recurs in abandonAtWitness, and stops the recovery there.
+	_, err := witness.MeasureRTT(ctx, recoveryNetwork(cfg), cfg.Witness)
+	return sharedWitness{token: cfg.Witness, unreachable: errors.Is(err, witness.ErrConnect)}
+}
+
+// planText returns what the recovery plan says about the witness.
+func (w sharedWitness) planText() string {
+	switch {
+	case w.token.IsZero():
+		return ""
+	case w.unreachable:
+		return fmt.Sprintf("WARNING: the shared witness at %s is unreachable from this host. If it is running, it and "+
+			"another server may still hold the VIPs, and this command cannot detect that. Restore the connection to "+
+			"the witness, or continue only if the witness and all other servers are off; see %s\n",
+			w.token.Addr, lostWitnessTopic)
+	}
+	return fmt.Sprintf("keep the shared witness at %s running: it forgets the old cluster and joins the new one\n",
+		w.token.Addr)
 }
 
 // abandonAtWitness waits until the leases of the old cluster have expired, and makes the shared
 // witness forget that cluster. It fails if the witness receives from any node in the meantime.
 func abandonAtWitness(
-	cmd *cobra.Command, cfg *config.Config, token witnesstoken.Token, dir *raftnode.DataDir, st *fsm.State,
+	cmd *cobra.Command, cfg *config.Config, shared sharedWitness, dir *raftnode.DataDir, st *fsm.State,
 ) error {
+	token := shared.token
 	req := witness.RecoveryRequest{Cluster: st.Cluster, LeaseWait: recoveryWait(st)}
 	// Either source of keys is enough, and the witness rejects a request with neither. The pod of
 	// deploy/kubernetes/recover.sh has no key file.
@@ -61,9 +89,12 @@ func abandonAtWitness(
 		return explainWitnessError(err, token.Addr, st)
 	case forgotten:
 		_ = printf(cmd, "the shared witness at %s has forgotten the old cluster\n", token.Addr)
+	case !shared.unreachable: // the plan had no warning
+		return fmt.Errorf("nothing was changed: the shared witness at %s has become unreachable; restore the "+
+			"connection to it, and run this command again", token.Addr)
 	default:
-		_ = printf(cmd, "WARNING: the shared witness at %s is unreachable and still has its vote in the old cluster "+
-			"%s. Before it runs again, see %s\n", token.Addr, st.Cluster.Short(), lostWitnessTopic)
+		_ = printf(cmd, "WARNING: the shared witness at %s was not reached and still has its vote in the old cluster "+
+			"%s; to remove that vote, see %s\n", token.Addr, st.Cluster.Short(), lostWitnessTopic)
 	}
 	return nil
 }

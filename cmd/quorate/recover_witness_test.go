@@ -89,3 +89,32 @@ func TestRecoverWithSharedWitness(t *testing.T) {
 		})
 	}
 }
+
+// TestRecoverWarnsOfUnreachableWitness checks that the operator learns of the risk while the
+// recovery can still be avoided: in the preview, and before the wait.
+func TestRecoverWarnsOfUnreachableWitness(t *testing.T) {
+	const warning = "may still hold the VIPs"
+	for _, down := range []bool{false, true} {
+		token := fakeWitness(t, witness.RegisterResponse{Recovery: &witness.RecoveryResponse{}})
+		if down {
+			token.Addr = refusingAddress(t)
+		}
+		file, _ := lostNode(t,
+			fsm.Node{ID: fsm.InstanceID{2}, Name: "n2", Address: refusingAddress(t), Role: fsm.Member},
+			fsm.Node{ID: fsm.InstanceID{3}, Name: "witness", Address: token.Addr, Role: fsm.Witness})
+		text := fmt.Appendf(must.Get(os.ReadFile(file))(t), "witness: %s\n", token)
+		must.Do(t, os.WriteFile(file, text, 0o600))
+
+		_, preview, _ := quorate(t, "recover", "--config", file)
+		_, recovery, _ := quorate(t, "recover", "--config", file, "--yes", "n2,witness")
+
+		if got := strings.Contains(preview, warning); got != down {
+			t.Errorf("witness down = %t: the preview has %q = %t, want %t:\n%s", down, warning, got, down, preview)
+		}
+		beforeWait, _, waited := strings.Cut(recovery, "\nwaiting ")
+		if got := strings.Contains(beforeWait, warning); !waited || got != down {
+			t.Errorf("witness down = %t: the output before the wait has %q = %t, want %t:\n%s",
+				down, warning, got, down, recovery)
+		}
+	}
+}
