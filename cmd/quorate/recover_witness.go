@@ -49,7 +49,7 @@ func locateSharedWitness(ctx context.Context, cfg *config.Config, others []fsm.N
 	return sharedWitness{token: cfg.Witness, unreachable: errors.Is(err, witness.ErrConnect)}
 }
 
-// planText returns what the recovery plan says about the witness.
+// planText returns the line about the witness in the recovery plan.
 func (w sharedWitness) planText() string {
 	switch {
 	case w.token.IsZero():

@@ -85,7 +85,7 @@ func TestRemovedWitnessesNeedTheKey(t *testing.T) {
 }
 
 // TestPredecessorIsForgottenOnlyWhenSilent checks that the registration of a recovered cluster is
-// subject to the same silence as `quorate recover`, and that the reply says when to try again.
+// subject to the same silence as `quorate recover`, and that the reply has the retry time.
 func TestPredecessorIsForgottenOnlyWhenSilent(t *testing.T) {
 	w, stop := serve(t, t.TempDir(), freePort(t), 9)
 	defer stop()

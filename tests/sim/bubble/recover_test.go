@@ -186,7 +186,7 @@ func TestRecoveredHostReturnsToServingCluster(t *testing.T) {
 				c.run(5 * time.Second)
 				wantServing := func(after string) {
 					if c.checker.holder(vips[0]) != serving.kernel {
-						c.fail("%s does not hold the VIP after %s, want it to serve with the witness", serving.name(), after)
+						c.fail("%s does not hold the VIP after %s, want it to serve", serving.name(), after)
 					}
 				}
 
