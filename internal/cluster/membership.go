@@ -84,10 +84,14 @@ func forEachPeer(all []netip.AddrPort, own netip.AddrPort, fn func(netip.AddrPor
 
 // wasDroppedByRecovery reports whether `quorate recover` rebuilt this node's cluster without this
 // node, judging by the reply of the node at addr. The rebuilt cluster has a new ID, so it rejects
-// this node's join requests.
+// this node's join requests. A superseded cluster does not count, because this node's cluster may
+// be the one that serves.
 func (m *Member) wasDroppedByRecovery(ctx context.Context, addr netip.AddrPort) bool {
 	h, err := bootstrapClient{m}.Hello(ctx, addr)
-	return err == nil && slices.ContainsFunc(h.Removed, func(node fsm.Node) bool { return node.ID == m.self.ID })
+	if err != nil || h.StandsBack {
+		return false
+	}
+	return slices.ContainsFunc(h.Removed, func(node fsm.Node) bool { return node.ID == m.self.ID })
 }
 
 // markRemoved records that this node was removed from the cluster, and logs it once.

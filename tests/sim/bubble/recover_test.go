@@ -204,9 +204,15 @@ func TestRecoveredHostReturnsToServingCluster(t *testing.T) {
 				h.proc.kill(true)
 				h.start()
 				c.run(forgetBound)
+				c.net.setBlocked(serving.addr.Addr(), w.at.Addr(), true) // it reaches h before it has a leader
 				serving.start()
+				c.run(5 * time.Second)
+				c.net.healAll()
 				c.run(voteBound)
 				wantServing("a power cut")
+				if state := serving.status().State; state == nodestatus.NodeRemoved {
+					c.fail("state of %s = %s, want a superseded cluster's removals ignored", serving.name(), state)
+				}
 			})
 		})
 	}
