@@ -117,7 +117,7 @@ func (h *hostChecker) checkRoute(g fsm.Group, r fsm.Route) {
 		for _, own := range l.Routes {
 			haveRoutes = true
 			if own.To == r.To && cmp.Or(own.Table, tableMain) == cmp.Or(r.Table, tableMain) &&
-				effectiveMetric(own) == effectiveMetric(r) && !h.isPrefixRoute(own) {
+				effectiveMetric(own) == effectiveMetric(r) && !h.isPrefixRoute(own, l) {
 				h.add(routePath(g.Name, r), "conflicts with an existing route on this host, "+own.String(), "",
 					"use another metric or table, or remove the route from the host's network configuration")
 				return
@@ -144,21 +144,26 @@ func (h *hostChecker) checkRoute(g fsm.Group, r fsm.Route) {
 	}
 }
 
-// isPrefixRoute reports whether r is the direct route to the subnet of a VIP or of one of the
-// host's addresses. The daemon adds a group's route alongside such a route (see
-// kernel.Kernel.AddRoutes).
-func (h *hostChecker) isPrefixRoute(r fsm.Route) bool {
+// isPrefixRoute reports whether r, a route listed on l, is in the main table and leads directly to
+// the subnet of a VIP or of a host address on its interface. The daemon adds a group's route
+// alongside such a route (see kernel.Kernel.AddRoutes).
+func (h *hostChecker) isPrefixRoute(r fsm.Route, l Link) bool {
 	const ipv6PrefixMetric = 256
-	if r.Via.IsValid() || r.To.Addr().Is6() && r.Metric != ipv6PrefixMetric {
+	if r.Via.IsValid() || cmp.Or(r.Table, tableMain) != tableMain {
 		return false
 	}
-	for _, l := range h.links {
-		if slices.ContainsFunc(l.Addresses, func(a LinkAddress) bool { return a.Prefix.Masked() == r.To }) {
-			return true
-		}
+	if r.To.Addr().Is6() && r.Metric != ipv6PrefixMetric {
+		return false
 	}
+	if slices.ContainsFunc(l.Addresses, func(a LinkAddress) bool { return a.Prefix.Masked() == r.To }) {
+		return true
+	}
+	// h.links omits virtual MAC interfaces, so their routes are listed on another interface.
+	onVirtualMAC := r.Interface != "" && !h.hasInterface(r.Interface)
 	return slices.ContainsFunc(h.groups, func(g fsm.Group) bool {
-		return slices.ContainsFunc(g.Addresses, func(p netip.Prefix) bool { return p.Masked() == r.To })
+		return slices.ContainsFunc(g.Addresses, func(p netip.Prefix) bool {
+			return p.Masked() == r.To && (onVirtualMAC || VIPInterface(g, p.Addr(), h.links) == l.Name)
+		})
 	})
 }
 

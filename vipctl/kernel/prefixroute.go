@@ -55,16 +55,35 @@ func avoidPrefixMetrics(key routeKey) routeKey {
 	return key
 }
 
-// mayJoinPrefixRoute reports whether r leads to the subnet of an address on this host, and can have
-// the same key as the subnet's prefix route. The kernel then keeps both routes, and deleting r by
-// its protocol leaves the other. IPv4 prefers r. IPv6 prefers the older one, and would merge r with
-// a route that has a next hop, so only the metrics of prefix routes qualify.
-func (s *Snapshot) mayJoinPrefixRoute(r route) bool {
-	hasPrefixMetric := r.key.metric == kernelPrefixMetric || r.key.metric == prefixRouteMetric
-	if r.key.to.Addr().Is6() && !(hasPrefixMetric && r.via.IsValid()) {
+// mayJoinPrefixRoute reports whether all routes of the host with the key of r are prefix routes.
+// The kernel can keep r alongside those, and deleting r by its protocol leaves them. IPv4 prefers
+// r, and IPv6 the older route.
+func (s *Snapshot) mayJoinPrefixRoute(r route) (bool, error) {
+	isLocalSubnet := slices.ContainsFunc(s.addresses, func(a address) bool { return a.prefix.Masked() == r.key.to })
+	if !isLocalSubnet || r.key.table != unix.RT_TABLE_MAIN {
+		return false, nil // saves the dump, which is slow on a router
+	}
+	body := make([]byte, unix.SizeofRtMsg)
+	body[0] = addrFamily(r.key.to.Addr())
+	body[4] = unix.RT_TABLE_MAIN // filter in the kernel, where supported
+	obstacles, err := dump(s.k, "routes", rtnetlink.DumpRequest(unix.RTM_GETROUTE, body),
+		func(entry []byte) (route, bool) {
+			have, ok := parseAnyRoute(entry)
+			return have, ok && have.key == r.key && !isManagedRoute(entry) && !s.isHostPrefixRoute(have)
+		})
+	return err == nil && len(obstacles) == 0, err
+}
+
+// isHostPrefixRoute reports whether r, a route in the main table, leads directly to the subnet of
+// an address on its interface. Its protocol is ignored, because DHCP clients add such routes in
+// the kernel's place. hostChecker.isPrefixRoute in internal/config must agree with this function.
+func (s *Snapshot) isHostPrefixRoute(r route) bool {
+	if r.via.IsValid() || r.key.to.Addr().Is6() && r.key.metric != kernelPrefixMetric {
 		return false
 	}
-	return slices.ContainsFunc(s.addresses, func(a address) bool { return a.prefix.Masked() == r.key.to })
+	return slices.ContainsFunc(s.addresses, func(a address) bool {
+		return a.index == r.device && a.prefix.Masked() == r.key.to
+	})
 }
 
 // needsIPv6PrefixRoute reports whether a is an IPv6 VIP that must provide the route to its prefix.

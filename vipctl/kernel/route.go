@@ -86,10 +86,21 @@ func (k *Kernel) routes() ([]route, error) {
 	return dump(k, "routes", rtnetlink.DumpRequest(unix.RTM_GETROUTE, body), parseRoute)
 }
 
-// parseRoute parses struct rtmsg and its attributes (rtnetlink(7)). ok is false if the route is not
-// marked with Protocol.
+// isManagedRoute reports whether an entry of a route dump is marked with Protocol.
+func isManagedRoute(entry []byte) bool { return len(entry) >= unix.SizeofRtMsg && entry[5] == Protocol }
+
+// parseRoute is like parseAnyRoute, but ok is false if the route is not marked with Protocol.
 func parseRoute(entry []byte) (r route, ok bool) {
-	if len(entry) < unix.SizeofRtMsg || entry[5] != Protocol {
+	if !isManagedRoute(entry) {
+		return r, false
+	}
+	return parseAnyRoute(entry)
+}
+
+// parseAnyRoute parses struct rtmsg and its attributes (rtnetlink(7)). A route with several next
+// hops has no device.
+func parseAnyRoute(entry []byte) (r route, ok bool) {
+	if len(entry) < unix.SizeofRtMsg {
 		return r, false
 	}
 	to := netip.IPv4Unspecified()
@@ -105,6 +116,8 @@ func parseRoute(entry []byte) (r route, ok bool) {
 			to = addr
 		case unix.RTA_GATEWAY:
 			r.via = addr
+		case unix.RTA_VIA: // struct rtvia: a 16-bit family, and an address of that family
+			r.via, _ = netip.AddrFromSlice(value[min(2, len(value)):])
 		case unix.RTA_PREFSRC:
 			r.source = addr
 		case unix.RTA_OIF:
@@ -217,9 +230,9 @@ func findGroupRoutes(all []route, r fsm.Route) (found []route) {
 // route with a different next hop, interface or source is replaced. A route of the host with the
 // same destination, metric and table is left alone and causes an error.
 //
-// The prefix route of an address is no obstacle, and stays in place. An IPv4 route is added in
-// front of it. An IPv6 route without a next hop gets the metric 255 instead of 256, and 258 instead
-// of 257.
+// The prefix route of an address in the main table is no obstacle, and stays in place. An IPv4
+// route is added in front of it. An IPv6 route without a next hop gets the metric 255 instead of
+// 256, and 258 instead of 257.
 //
 // A route's Source must already be an address of the host. addrs holds the group's VIPs, which
 // determine the interface for a next hop outside the host's own networks.
@@ -249,11 +262,7 @@ func (k *Kernel) AddRoutes(routes []fsm.Route, addrs []vipctl.Address) error {
 		if err := deleteEntries(k, findGroupRoutes(s.routes, r)); err != nil {
 			return errors.Join(err, deleteEntries(k, added))
 		}
-		flags := uint16(unix.NLM_F_CREATE | unix.NLM_F_EXCL)
-		if s.mayJoinPrefixRoute(want) {
-			flags = unix.NLM_F_CREATE
-		}
-		err = want.request(k, unix.RTM_NEWROUTE, flags)
+		err = s.addRoute(want)
 		if mayHaveSucceeded(err) {
 			added = append(added, want)
 		}
@@ -262,6 +271,19 @@ func (k *Kernel) AddRoutes(routes []fsm.Route, addrs []vipctl.Address) error {
 		}
 	}
 	return nil
+}
+
+// addRoute adds r, unless the host has a route with the same key that is not a prefix route.
+func (s *Snapshot) addRoute(r route) error {
+	addErr := r.request(s.k, unix.RTM_NEWROUTE, unix.NLM_F_CREATE|unix.NLM_F_EXCL)
+	if !errors.Is(addErr, unix.EEXIST) {
+		return addErr
+	}
+	mayJoin, err := s.mayJoinPrefixRoute(r)
+	if !mayJoin {
+		return cmp.Or(err, addErr)
+	}
+	return r.request(s.k, unix.RTM_NEWROUTE, unix.NLM_F_CREATE)
 }
 
 func routeError(r fsm.Route, err error) error {

@@ -1,9 +1,12 @@
 package kernel
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/tests/testutil/must"
@@ -85,6 +88,40 @@ func checkRouteAlongsidePrefixRoute(t *testing.T, k *Kernel, host *nstest.Host, 
 	must.Do(t, restarted.RemoveRoutes(routes))
 	if got := listRoutes(t, host, vip); got != prefixOnly {
 		t.Errorf("routes after RemoveRoutes(%v):\n%swant:\n%s", r, got, prefixOnly)
+	}
+}
+
+// TestStaticRouteToSubnet checks that a route of the host to a local subnet is an obstacle unless
+// it is the subnet's prefix route.
+func TestStaticRouteToSubnet(t *testing.T) {
+	k, host, _ := newLAN(t)
+	addHostAddrs(t, host, "1")
+	runIP(t, host, "link add other type bridge")
+	runIP(t, host, "link set other up")
+	v4, v6 := vip4.Masked(), vip6.Masked()
+	for static, r := range map[string]fsm.Route{
+		"append 192.0.2.0/24 via 192.0.2.9":                    {To: v4},
+		"append 192.0.2.0/24 dev other":                        {To: v4},
+		"append 192.0.2.0/24 via inet6 fe80::9 dev eth0":       {To: v4},
+		"append blackhole 192.0.2.0/24":                        {To: v4},
+		"add 192.0.2.0/24 via 192.0.2.9 metric 5":              {To: v4, Metric: 5},
+		"add 192.0.2.0/24 dev eth0 table 100":                  {To: v4, Table: 100},
+		"append 2001:db8::/64 via fe80::9 dev eth0 metric 256": {To: v6, Via: vip6.Addr(), Metric: 256},
+		"add 2001:db8::/64 dev eth0 metric 256 table 9":        {To: v6, Via: vip6.Addr(), Metric: 256, Table: 9},
+	} {
+		r.Interface = "eth0"
+		runIP(t, host, "route "+static)
+		subnet := vipctl.Address{Prefix: r.To}
+		before := listRoutes(t, host, subnet)
+		if err := k.AddRoutes([]fsm.Route{r}, nil); !errors.Is(err, unix.EEXIST) {
+			t.Errorf("AddRoutes(%v) after `ip route %s` = %v, want EEXIST", r, static, err)
+		}
+		if got := listRoutes(t, host, subnet); got != before {
+			t.Errorf("routes after AddRoutes(%v):\n%swant:\n%s", r, got, before)
+		}
+		must.Do(t, k.RemoveRoutes([]fsm.Route{r}))
+		_, spec, _ := strings.Cut(static, " ")
+		runIP(t, host, "route del "+spec)
 	}
 }
 
