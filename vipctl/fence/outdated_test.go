@@ -252,21 +252,28 @@ func TestMarkIsCleared(t *testing.T) {
 	}
 }
 
+// newBridgedOwner returns a network whose container has the VIPs, behind a bridge of the member
+// with br_netfilter, and the member's fence.
+func newBridgedOwner(t *testing.T, kind AttachMode) (*network, *Fence) {
+	n := newNetwork(t)
+	runCommands(t, n.member, "ip link add br0 type bridge forward_delay 0 mcast_snooping 0 "+
+		"nf_call_iptables 1 nf_call_ip6tables 1",
+		"ip link set eth0 master br0", "ip link set c0 master br0", "ip link set br0 up")
+	runCommands(t, n.client, "ip neigh flush all nud permanent")
+	addVIPs(t, n.container)
+	f := openFence(t, n.member, kind)
+	setBlocklist(t, f, vip4, vip6)
+	attachAll(t, f)
+	n.uplink = "br0"
+	must.Do(t, f.SetUplinks(n.uplinks(t)))
+	return n, f
+}
+
 // TestBridgedPacketsAreNotMarked checks that a VM can own a VIP behind the bridge of a member with
 // br_netfilter, which sends bridged packets through the IP hooks.
 func TestBridgedPacketsAreNotMarked(t *testing.T) {
 	forEachKind(t, func(t *testing.T, kind AttachMode) {
-		n := newNetwork(t)
-		runCommands(t, n.member, "ip link add br0 type bridge forward_delay 0 mcast_snooping 0 "+
-			"nf_call_iptables 1 nf_call_ip6tables 1",
-			"ip link set eth0 master br0", "ip link set c0 master br0", "ip link set br0 up")
-		runCommands(t, n.client, "ip neigh flush all nud permanent")
-		addVIPs(t, n.container)
-		f := openFence(t, n.member, kind)
-		setBlocklist(t, f, vip4, vip6)
-		attachAll(t, f)
-		n.uplink = "br0"
-		must.Do(t, f.SetUplinks(n.uplinks(t)))
+		n, _ := newBridgedOwner(t, kind)
 		for _, vip := range []netip.Addr{vip4, vip6} {
 			if !n.client.CanReach(t, vip, long) {
 				t.Errorf("the client cannot reach %s on a VM behind the member's bridge, want it reachable", vip)

@@ -13,24 +13,40 @@ import (
 	"github.com/quorate/quorate/internal/util/nftable"
 )
 
+// OwnMark tells the fence that this host has generated a packet, or has rewritten its source
+// address. It is OWN_MARK in origin.bpf.h.
+//
 // The marks are bits of a packet's priority (skb->priority). Unlike the firewall mark, the priority
 // affects neither routing nor tunnels, and few programs use its upper bits. The marks are cleared
 // again before the packets of a VIP's owner reach a queueing discipline.
+const OwnMark = 0x4000_0000
+
+// forwardedMark tells the chain "outgoing" that a packet had its source address on arrival.
+//
+// NAT may change that address, so the mark must be removed from packets of any source, and no
+// packet can keep a priority that looks marked. Each priority that a packet from a VIP may have
+// needs a marked value of its own, so these values cannot be fewer. They can be rare, however: the
+// mark includes the top bit of the minor number, whose value is saved in the bit of OwnMark.
 const (
-	// OwnMark tells the fence that this host has generated the packet, or has rewritten its source
-	// address. It is OWN_MARK in origin.bpf.h.
-	OwnMark = 0x4000_0000
-	// forwardedMark tells the chain "outgoing" that the packet had its source address on arrival.
-	// NAT may change that address, so the mark must be removed from packets of any source. It is
-	// therefore one rare value of a whole byte, where a single bit would match half of all classes.
-	forwardedMark, forwardedMask = 0xbd00_0000, 0xff00_0000
+	forwardedMark = 0x2000_0000 | minorTopBit
+	minorTopBit   = 0x0000_8000
+	forwardedBits = forwardedMark | OwnMark // the bits that marking can change
 )
+
+// forwardedForms lists the values of forwardedBits without and with the mark.
+var forwardedForms = []struct{ plain, marked uint32 }{
+	{plain: 0, marked: forwardedMark},
+	{plain: minorTopBit, marked: forwardedMark | OwnMark},
+}
 
 const (
 	// register is the only register that the rules use.
 	register = unix.NFT_REG_1
 	// coveredSet is the name of the set of interfaces that have the fence.
 	coveredSet = "covered"
+	// beforeNAT is the priority of the chains that need a packet's original addresses. IPVS rewrites
+	// the source in the forward hook.
+	beforeNAT = -300
 )
 
 // arpContent returns the table of the arp family, or nil if there is no IPv4 VIP. Its output hook
@@ -72,7 +88,6 @@ func ipContent(cfg Config) *nftable.Content {
 	if len(cfg.IP) == 0 {
 		return nil
 	}
-	const beforeNAT = -300 // IPVS rewrites the source in the forward hook
 	ipv4 := addressSet("ipv4", nftables.TypeIPAddr, cfg.IP)
 	ipv6 := addressSet("ipv6", nftables.TypeIP6Addr, cfg.IP)
 	input := nftable.Chain{Name: "input", Hook: unix.NF_INET_LOCAL_IN, Priority: beforeNAT}
@@ -88,7 +103,7 @@ func ipContent(cfg Config) *nftable.Content {
 		toVIP := slices.Concat(isFamily, addressIn(family.vips, family.destination))
 		fromVIP := slices.Concat(isFamily, addressIn(family.vips, family.source))
 		input.Rules = append(input.Rules, slices.Concat(toVIP, dropUnlessCovered(expr.MetaKeyIIF)))
-		forward.Rules = append(forward.Rules, slices.Concat(fromVIP, markAsForwarded()))
+		forward.Rules = append(forward.Rules, markAsForwarded(fromVIP)...)
 		outgoing.Rules = append(outgoing.Rules,
 			slices.Concat(fromVIP, dropUnlessCovered(expr.MetaKeyOIF)),
 			slices.Concat(fromVIP, markAsOwn()))
@@ -96,17 +111,27 @@ func ipContent(cfg Config) *nftable.Content {
 	// A proxy's Neighbor Advertisement has the VIP only as its target.
 	const targetOffset = 48 // after the IPv6 header and the ICMPv6 header (RFC 4861, section 4.4)
 	targets := targetSets(cfg.ARP)
-	forward.Rules = append(forward.Rules, slices.Concat(isNeighborAdvertisement(), markAsForwarded()))
+	forward.Rules = append(forward.Rules, markAsForwarded(isNeighborAdvertisement())...)
 	for _, set := range targets {
 		rule := slices.Concat(isNeighborAdvertisement(), addressIn(set, targetOffset), markAsOwn())
 		outgoing.Rules = append(outgoing.Rules, rule)
 	}
-	// This chain runs after the chains "outgoing" of all clusters on the host, which need the mark.
-	cleanup := nftable.Chain{Name: "cleanup", Hook: unix.NF_INET_POST_ROUTING, Priority: nftable.LatePriority + 1}
-	cleanup.Rules = append(cleanup.Rules, slices.Concat(isForwarded(), changePriority(forwardedMask, 0)))
 	return &nftable.Content{
 		Sets:   append([]nftable.Set{nftable.InterfaceSet(coveredSet, cfg.Covered), ipv4, ipv6}, targets...),
-		Chains: []nftable.Chain{input, forward, outgoing, cleanup},
+		Chains: append([]nftable.Chain{input, forward, outgoing}, cleanupChains()...),
+	}
+}
+
+// cleanupChains returns the chains that remove forwardedMark. They are separate from the chains
+// that set and read the mark, so that they run before or after those of all clusters on the host.
+func cleanupChains() []nftable.Chain {
+	rules := unmarkForwarded()
+	return []nftable.Chain{
+		// A packet must not pass for forwarded because of the priority that it starts with.
+		{Name: "cleanup_forward", Hook: unix.NF_INET_FORWARD, Priority: beforeNAT - 1, Rules: rules},
+		{Name: "cleanup_output", Hook: unix.NF_INET_LOCAL_OUT, Priority: nftable.LatePriority, Rules: rules},
+		// This chain restores the priority of a marked packet.
+		{Name: "cleanup", Hook: unix.NF_INET_POST_ROUTING, Priority: nftable.LatePriority + 1, Rules: rules},
 	}
 }
 
@@ -150,13 +175,29 @@ func dropUnlessCovered(device expr.MetaKey) []expr.Any {
 //quorate:rule mark-own-frames
 func markAsOwn() []expr.Any { return changePriority(OwnMark, OwnMark) }
 
-// markAsForwarded sets forwardedMark, unless the priority uses those bits. Such a packet counts as
-// this host's own, which can only make the fence stricter.
-func markAsForwarded() []expr.Any {
-	return slices.Concat(priorityHas(forwardedMask, 0), changePriority(forwardedMark, forwardedMark))
+// markAsForwarded returns the rules that set forwardedMark in matching packets. A packet stays
+// unmarked if its priority is reserved, and loses the mark if a later rule sets its priority. It
+// then counts as this host's own, which can only make the fence stricter.
+func markAsForwarded(match []expr.Any) (rules [][]expr.Any) {
+	for _, form := range forwardedForms {
+		rules = append(rules, slices.Concat(match, replaceForwardedBits(form.plain, form.marked)))
+	}
+	return rules
 }
 
-func isForwarded() []expr.Any { return priorityHas(forwardedMask, forwardedMark) }
+// unmarkForwarded returns the rules that undo markAsForwarded.
+func unmarkForwarded() (rules [][]expr.Any) {
+	for _, form := range forwardedForms {
+		rules = append(rules, replaceForwardedBits(form.marked, form.plain))
+	}
+	return rules
+}
+
+func replaceForwardedBits(from, to uint32) []expr.Any {
+	return slices.Concat(priorityHas(forwardedBits, from), changePriority(forwardedBits, to))
+}
+
+func isForwarded() []expr.Any { return priorityHas(forwardedMark, forwardedMark) }
 
 // priorityHas matches a packet in whose priority the given bits equal value.
 func priorityHas(bits, value uint32) []expr.Any {
