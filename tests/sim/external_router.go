@@ -143,17 +143,24 @@ func (p *process) receiveExternalAdvert(priority vrrpcompat.Priority) {
 	}
 	better := priority >= 254 ||
 		p.noAdvertSource && p.vrrp.sourceKnownAt != 0 && p.w.now-p.vrrp.sourceKnownAt > muteYieldDelay
+	p.postAdverts(priority, func(f vrrpcompat.Family) netip.Addr { return externalRouterAddr[f] })
+	if better {
+		for group := range p.vrrp.virtuals {
+			p.vrrp.outrankedAt[group] = p.w.now
+		}
+	}
+}
+
+// postAdverts delivers to the agent one advert of another router for each of its virtual routers.
+func (p *process) postAdverts(priority vrrpcompat.Priority, source func(vrrpcompat.Family) netip.Addr) {
 	for _, group := range slices.Sorted(maps.Keys(p.vrrp.virtuals)) {
 		for _, v := range p.vrrp.virtuals[group] {
 			p.post(core.AdvertReceived{
 				Group:  group,
 				Link:   v.Link,
-				From:   externalRouterAddr[v.Family],
+				From:   source(v.Family),
 				Advert: v.Advert(vrrpcompat.V3, priority),
 			})
-		}
-		if better {
-			p.vrrp.outrankedAt[group] = p.w.now
 		}
 	}
 }
@@ -193,14 +200,8 @@ func (h *host) setRouterPriority(priority vrrpcompat.Priority) {
 // tickRouter sends the adverts of the host's other VRRP router, once per interval until it exits.
 func (h *host) tickRouter() {
 	for _, o := range h.w.hosts {
-		if o == h || !o.isRunning() {
-			continue
-		}
-		for _, group := range slices.Sorted(maps.Keys(o.vrrp.virtuals)) {
-			for _, v := range o.vrrp.virtuals[group] {
-				advert := v.Advert(vrrpcompat.V3, h.routerPriority)
-				o.post(core.AdvertReceived{Group: group, Link: v.Link, From: h.advertSource(v.Family), Advert: advert})
-			}
+		if o != h && o.isRunning() {
+			o.postAdverts(h.routerPriority, h.advertSource)
 		}
 	}
 	if h.routerPriority != vrrpcompat.PriorityRelease {
