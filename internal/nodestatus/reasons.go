@@ -41,14 +41,14 @@ var reasons = map[string]string{
 	"stale":             "the node learned of a newer assignment that it has not applied yet",
 
 	// Reasons for a state change of a virtual router (with election: vrrp).
-	"startup":    "the router started",
-	"link-up":    "the interface can send adverts again",
-	"link-down":  "the interface cannot send adverts",
-	"silence":    "the active router stopped advertising",
-	"released":   "the active router resigned",
-	"outranked":  "a higher-priority router is active",
-	"backup":     "another router is active",
-	"initialize": "the router has not started, or its interface cannot send adverts",
+	"startup":       "the router started",
+	"link-up":       "the interface can send adverts again",
+	"link-down":     "the interface cannot send adverts",
+	"silence":       "the active router stopped advertising",
+	"released":      "the active router resigned",
+	ReasonOutranked: "a higher-priority router is active",
+	"backup":        "another router is active",
+	"initialize":    "the router has not started, or its interface cannot send adverts",
 }
 
 // DescribeReason returns the description of a reason, or "" if this version does not know the name.

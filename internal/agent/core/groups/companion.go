@@ -3,7 +3,6 @@ package groups
 import (
 	"slices"
 
-	"github.com/quorate/quorate/internal/agent/core/vrouter"
 	"github.com/quorate/quorate/internal/nodestatus"
 )
 
@@ -12,15 +11,11 @@ import (
 // instance's own group. No advert names a companion's VIPs, but an external router that holds the
 // advertiser's VIPs holds them too. A companion therefore yields with its advertisers.
 
-// companionLinks connects advertisers and their companions. At most one of the lists is not empty.
-type companionLinks struct {
-	advertisers, companions []*group
-}
-
-// linkCompanions updates the links of all groups from the cluster configuration.
-func (gs *Groups) linkCompanions() {
+// updateCompanions sets the advertisers and companions of all groups from the cluster configuration.
+func (gs *Groups) updateCompanions() {
 	for _, g := range gs.table.all() {
-		g.links = companionLinks{}
+		g.advertisers = nil
+		g.companions = nil
 	}
 	for _, g := range gs.table.all() {
 		if g.def.VRRP.ID != 0 || g.def.UsesBGP() {
@@ -28,8 +23,8 @@ func (gs *Groups) linkCompanions() {
 		}
 		for _, name := range g.def.Together {
 			if a := gs.table.byName[name]; a != nil && !a.lifecycle.deleted && a.def.VRRP.ID != 0 {
-				g.links.advertisers = append(g.links.advertisers, a)
-				a.links.companions = append(a.links.companions, g)
+				g.advertisers = append(g.advertisers, a)
+				a.companions = append(a.companions, g)
 			}
 		}
 	}
@@ -40,7 +35,7 @@ func (gs *Groups) linkCompanions() {
 //
 //quorate:rule companion-yields-with-advertiser
 func (g *group) blockingAdvertiser() (advertiser *group, reason string) {
-	for _, a := range g.links.advertisers {
+	for _, a := range g.advertisers {
 		reason := a.readOnlyRouterView().BlockReason(g.resolved.conflictFree)
 		if reason != "" && reason != nodestatus.ReasonNoRouter {
 			return a, reason
@@ -48,7 +43,7 @@ func (g *group) blockingAdvertiser() (advertiser *group, reason string) {
 		// A router with a lower priority also stays Active until the advertiser takes over from it.
 		isTakingOver := a.lifecycle.phase == binding || a.lifecycle.phase == active
 		if g.isOwner() && !isTakingOver && g.shared.Now < a.vrrp.ExternalActiveUntil() {
-			return a, vrouter.ReasonOutranked
+			return a, nodestatus.ReasonOutranked
 		}
 	}
 	return nil, ""
@@ -58,7 +53,7 @@ func (g *group) blockingAdvertiser() (advertiser *group, reason string) {
 // does not.
 func (g *group) advertiserProblem() string {
 	a, reason := g.blockingAdvertiser()
-	if reason != vrouter.ReasonOutranked {
+	if reason != nodestatus.ReasonOutranked {
 		return ""
 	}
 	return "yields together with " + a.name + ", which a VRRP router outside the cluster holds"
@@ -67,12 +62,12 @@ func (g *group) advertiserProblem() string {
 // advertiserHasSeenExternal reports whether an external router has advertised the VIPs of one of
 // the companion's advertisers. A host that uses the companion's VIPs is then no address conflict.
 func (g *group) advertiserHasSeenExternal() bool {
-	return slices.ContainsFunc(g.links.advertisers, func(a *group) bool { return a.vrrp.HasSeenExternal() })
+	return slices.ContainsFunc(g.advertisers, func(a *group) bool { return a.vrrp.HasSeenExternal() })
 }
 
 // wakeForAdvertisers schedules a companion for when time alone can end the block by an advertiser.
 func (g *group) wakeForAdvertisers() {
-	for _, a := range g.links.advertisers {
+	for _, a := range g.advertisers {
 		g.wakeIfFuture(a.vrrp.ListenUntil)
 		g.wakeIfFuture(a.vrrp.ExternalActiveUntil())
 	}
@@ -80,7 +75,7 @@ func (g *group) wakeForAdvertisers() {
 
 // wakeCompanions schedules those companions of an advertiser that must close, or may open.
 func (g *group) wakeCompanions() {
-	for _, c := range g.links.companions {
+	for _, c := range g.companions {
 		isBlocked := c.vrrpBlockReason() != ""
 		if isBlocked && c.lifecycle.isOpen() || !isBlocked && c.lifecycle.phase == waiting {
 			c.MarkDirty()

@@ -34,7 +34,7 @@ func (gs *Groups) OnConfigChanged() {
 	for _, g := range gs.table.all() { // a deleted group keeps its own hooks until they have run
 		g.service.Configure(g.def.Hooks, gs.shared.State.Document.Hooks)
 	}
-	gs.linkCompanions()
+	gs.updateCompanions()
 	gs.table.byAddr = nil
 	gs.healthChecks.setDefinitions(gs.shared.State.Document.Checks)
 	gs.forgetRemovedChecks()

@@ -49,7 +49,7 @@ func (g *group) Reannounce(addrs []vipctl.Address) {
 // for them or for the group's companions is cleared.
 func (g *group) OnExternalAdvert(addrs []vipctl.Address) {
 	g.clearConflictOn(addrs)
-	for _, c := range g.links.companions {
+	for _, c := range g.companions {
 		c.clearConflictOn(c.resolved.addrs)
 	}
 }

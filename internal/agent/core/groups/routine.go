@@ -23,7 +23,7 @@ func (g *group) isRoutine() bool {
 	if g.lifecycle.dirty || !g.groups.PreviousRun.Done || !g.isSettled() {
 		return false
 	}
-	dependsOnVRRP := g.def.VRRP.ID != 0 || len(g.links.advertisers) > 0
+	dependsOnVRRP := g.def.VRRP.ID != 0 || len(g.advertisers) > 0
 	if dependsOnVRRP || g.def.UsesBGP() || g.hasBeforeActive() || len(g.ownerOnlyChecks()) > 0 {
 		return false
 	}

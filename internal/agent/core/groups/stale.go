@@ -29,7 +29,7 @@ type takeover struct {
 func (g *group) noteFenceOpened() {
 	g.takeover.openedAt = g.shared.Now
 	advertAt := g.vrrp.ExternalAdvertAt
-	for _, a := range g.links.advertisers {
+	for _, a := range g.advertisers {
 		advertAt = max(advertAt, a.vrrp.ExternalAdvertAt)
 	}
 	byRouter := advertAt != 0 && advertAt >= g.takeover.servedUntil

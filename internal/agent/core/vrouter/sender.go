@@ -18,7 +18,7 @@ import (
 // This node may learn only later that a daemon can have sent an advert, for example when it applies
 // the configuration that the sender already had. RetractOwnAdverts then undoes the advert's effects.
 
-// A sentAdvert holds the fields of an advert that tell its possible senders apart.
+// A sentAdvert holds the fields of an advert that distinguish its possible senders.
 type sentAdvert struct {
 	From     netip.Addr // without a zone
 	Priority vrrpcompat.Priority

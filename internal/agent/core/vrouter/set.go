@@ -276,9 +276,6 @@ func (v View) applyEffect(vr *VRouter, cause vrrpcompat.Event, e vrrpcompat.Effe
 	}
 }
 
-// ReasonOutranked is the BlockReason while an external router has the better claim to the VIPs.
-const ReasonOutranked = "outranked"
-
 // BlockReason returns why VRRP prevents this node from holding the group, or "" if it does not. The
 // argument free is true if it is already known that no other host uses the VIPs.
 func (v View) BlockReason(free bool) string {
@@ -295,7 +292,7 @@ func (v View) BlockReason(free bool) string {
 		// An external router may hold the VIPs, since no cluster node was seen to hold them.
 		return "listening"
 	case slices.ContainsFunc(v.Routers, func(vr *VRouter) bool { return !vr.Gate.Allows() }):
-		return ReasonOutranked
+		return nodestatus.ReasonOutranked
 	}
 	return ""
 }
