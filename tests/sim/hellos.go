@@ -6,52 +6,8 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/host/lanwatch/cutoff"
-	"github.com/quorate/quorate/internal/paths/pathstate"
 	"github.com/quorate/quorate/vipctl/hello"
 )
-
-// A clientLAN is the network that carries the VIPs. See also NetworkLayout.HasClients.
-// Unless a networkFault affects them, hellos use no random numbers, so they do not change the other
-// faults of a seed.
-type clientLAN struct {
-	blocked [maxHosts + 1][maxHosts + 1]bool // blocked paths, indexed [from][to]
-	// A known neighbor outside the cluster replies to any host that reaches it.
-	hasNeighbor bool
-}
-
-// neighborIndex is the index of the outside neighbor in clientLAN.blocked.
-const neighborIndex = maxHosts
-
-// sendOnLAN calls arrive if a frame on the client LAN gets from one host to another. The frame takes
-// no time unless the LAN is slow.
-func (w *World) sendOnLAN(from, to int, arrive func()) {
-	var loss float64
-	var delay time.Duration
-	for _, path := range pathstate.Both {
-		if w.env.Networks.HasClients[path] {
-			loss, delay = w.pathQuality(path, from, to)
-		}
-	}
-	if w.lan.blocked[from][to] || w.lacksCarrier(from) || w.lacksCarrier(to) || w.chance(loss) {
-		return
-	}
-	if delay == 0 {
-		arrive()
-		return
-	}
-	w.after(delay, arrive)
-}
-
-// lacksCarrier reports whether host i, which may be neighborIndex, has no carrier on the client LAN.
-func (w *World) lacksCarrier(i int) bool { return i != neighborIndex && w.hosts[i].noCarrier }
-
-// setIsolated blocks or unblocks all traffic to and from host i on the client LAN.
-func (l *clientLAN) setIsolated(i int, isolated bool) {
-	for o := range l.blocked {
-		l.blocked[i][o] = isolated
-		l.blocked[o][i] = isolated
-	}
-}
 
 // A helloEndpoint is the interface on which a process sends and receives hellos.
 type helloEndpoint struct {
@@ -125,20 +81,12 @@ func (p *process) stepHellos() election.Instant {
 	return do.Next
 }
 
-// pingNeighbor records the reply of the outside neighbor, if one arrives in time.
+// pingNeighbor records the reply of a neighbor, if one arrives in time.
 func (p *process) pingNeighbor() {
-	w := p.w
-	if !w.lan.hasNeighbor {
-		return
-	}
-	deadline := w.now + hello.ReplyTimeout
-	onReply := func() {
-		if w.now <= deadline {
-			p.hellos.RecordReply(p.clock())
-			p.hellos.detector.RecordReply(p.clock())
-		}
-	}
-	w.sendOnLAN(p.i, neighborIndex, func() { w.sendOnLAN(neighborIndex, p.i, onReply) })
+	p.w.pingNeighbors(device, p.i, func() {
+		p.hellos.RecordReply(p.clock())
+		p.hellos.detector.RecordReply(p.clock())
+	})
 }
 
 // broadcastOnLAN calls receive for every process that a frame reaches. Frozen processes receive the
@@ -146,7 +94,7 @@ func (p *process) pingNeighbor() {
 func (p *process) broadcastOnLAN(receive func(*process)) {
 	for _, to := range p.w.hosts {
 		if o := to.process; to != p.host && o.alive && o.hellos.Gen != 0 {
-			p.w.sendOnLAN(p.i, to.i, func() { receive(o) })
+			p.w.sendHello(device, p.i, to.i, func() { receive(o) })
 		}
 	}
 }
