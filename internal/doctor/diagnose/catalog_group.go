@@ -30,9 +30,10 @@ var groupCatalog = map[string]catalogEntry{
 		topic:  "migrate.md",
 	},
 	"no-lan": {
-		cause:  "The owner gets no replies on the LAN of the VIPs, although its interface is up.",
-		impact: "clients on that LAN may be unable to reach the VIPs",
-		fix:    "check the VLAN and switch port of that node, and vips.GROUP.interface",
+		cause: "The owner's interface is up, but the owner gets no replies on the LAN of the VIPs, or reaches no " +
+			"majority there although another node does. No better node can take over.",
+		impact: "clients cannot reach the VIPs, unless they are on the owner's side of the fault",
+		fix:    "check the VLAN, switch port, address and firewall of that node, and vips.GROUP.interface",
 		topic:  "failover.md#lan-reachability",
 	},
 	"outranked": {

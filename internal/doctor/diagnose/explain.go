@@ -34,14 +34,15 @@ var explanations = []explanation{
 	{codes{"capabilities"}, codes{"fence"}, preventsFence},
 	{codes{doctor.CodeCheckProgram}, codes{"check", unfitCode(election.UnfitCheckFailed.String())}, sameNode},
 	{codes{"device"}, codes{"host-mismatch", "no-lan"}, sameNode},
-	{codes{"device"}, ineligibleCodes(election.UnfitNoDevice, election.UnfitNoCarrier, election.UnfitNoLAN), sameNode},
+	{codes{"device"}, ineligibleCodes(election.UnfitNoDevice, election.UnfitNoCarrier), sameNode},
+	{codes{"device"}, ineligibleCodes(election.UnfitNoLAN, election.UnfitCutOff), sameNode},
 	{codes{"host-mismatch"}, ineligibleCodes(election.UnfitNoDevice, election.UnfitKernelRefused), sameNode},
 	{codes{"ipv6-disabled"}, ineligibleCodes(election.UnfitKernelRefused, election.UnfitNoAdvertSource), sameNode},
 	{codes{"tcp", "udp"}, codes{"node-silent"}, breaksPath},
 	{codes{"udp"}, codes{"node-unable"}, breaksPath},
 	{codes{"disk"}, codes{"node-unable"}, breaksNode},
 	{codes{"tcp"}, codes{codeNoLeader}, isProbedPath},
-	{codes{"lan"}, ineligibleCodes(election.UnfitNoLAN), breaksPath},
+	{codes{"lan"}, ineligibleCodes(election.UnfitNoLAN, election.UnfitCutOff), breaksPath},
 	{codes{"other-fence", "forged-mac"}, codes{"unanswered"}, fromNode},
 	{codes{"network-path"}, codes{"single-path"}, anySubject},
 	{codes{"second-network"}, codes{nodestatus.CodeNoSecondAddress}, sameNode},
@@ -118,7 +119,7 @@ func isOnlyStandby(cause, effect *Finding) bool {
 
 // clientFacing are the codes of the warnings during which clients may not be served although the
 // VIPs are up.
-var clientFacing = codes{codeOwnerFailing, codeOwnerLowered, "hook-failed", "no-lan"}
+var clientFacing = codes{codeOwnerFailing, codeOwnerLowered, "hook-failed"}
 
 // urgency ranks findings by grade, except that a warning about the clients' service comes before the
 // findings about the next failover. Greater values are more urgent.

@@ -64,7 +64,7 @@ func groupFindings(s nodestatus.Status, v nodestatus.VIPStatus) []Finding {
 		covered = covered || f.Code == codeOwnerNotServing && f.Node == s.Node
 		out = append(out, f)
 	}
-	out = slices.Concat(out, conflictFindings(s, &v), hookFindings(s, v), reachabilityFindings(s, &v))
+	out = slices.Concat(out, conflictFindings(s, &v), hookFindings(s, v), reachabilityFindings(&v))
 	if v.Problem != "" && !covered {
 		out = append(out, problem)
 	}
@@ -148,12 +148,16 @@ func downFinding(s nodestatus.Status, v *nodestatus.VIPStatus) Finding {
 	return f
 }
 
-// reachabilityFindings reports an owner that the clients on the VIPs' LAN may be unable to reach.
-func reachabilityFindings(s nodestatus.Status, v *nodestatus.VIPStatus) (out findingList) {
-	// On the owner, v.FailingReasons has this condition with the name of the interface.
-	if v.Owner != s.Node && slices.Contains(v.NoLAN, v.Owner) {
-		out.addAbout(v.Owner, "no-lan", Warning, explainAdvice(v), "no-lan: owner %s gets no replies on the VIPs' "+
-			"LAN: clients on that LAN may not be served", v.Owner)
+// reachabilityFindings reports an owner that the clients cannot reach.
+func reachabilityFindings(v *nodestatus.VIPStatus) (out findingList) {
+	// On the owner, v.FailingReasons adds the evidence and the name of the interface.
+	if v.IsServed() && slices.Contains(v.NoLAN, v.Owner) {
+		fault := "is cut off from its LAN"
+		if v.Announce != "" { // set only for BGP
+			fault = "has no BGP session to announce it"
+		}
+		out.addAbout(v.Owner, "no-lan", Outage, explainAdvice(v),
+			"no-lan: clients cannot reach the VIP: its owner %s %s", v.Owner, fault)
 	}
 	if len(v.Unanswered) > 0 && v.IsServed() {
 		out.addAbout(v.Owner, "unanswered", Outage, catalog["unanswered"].advice, "clients get no reply: %s probed "+
