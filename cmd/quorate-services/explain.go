@@ -97,7 +97,7 @@ func (pl *plan) explainCandidate(a netip.Addr, c fsm.Candidate) string {
 	switch {
 	case reports(election.UnfitNoDevice):
 		return "the node has no interface for the address; check " + pl.interfaceField(a)
-	case reports(election.UnfitNoCarrier), reports(election.UnfitNoLAN):
+	case reports(election.UnfitNoCarrier), reports(election.UnfitNoLAN), reports(election.UnfitCutOff):
 		return "the interface is down or disconnected; repair the link, or change " + pl.interfaceField(a)
 	case reports(election.UnfitConflict):
 		return "another host has the address; " + addressInUseHint

@@ -14,6 +14,7 @@ import (
 	"github.com/quorate/quorate/election/gossip"
 	"github.com/quorate/quorate/election/raftnode"
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/paths"
 	"github.com/quorate/quorate/internal/paths/addressfile"
@@ -57,14 +58,17 @@ func (m *Member) openSecondNetwork(cfg *Config) (_ *gossip.SecondNetwork, err er
 		onFailure = func(netip.Addr) {}
 	}
 	s.transport = paths.New(paths.Config{
+		Self:    m.self.ID,
 		Address: m.cfg.Address,
 		Boot:    cfg.Agent.Core.Boot,
 		Lease:   m.cfg.Lease,
+		Renew:   m.cfg.Renew,
 		Now:     s.now,
 		Sockets: cfg.Sockets,
 		// A report that cannot be sent is repeated on the next tick.
 		SendReport: func(to netip.AddrPort, payload []byte) { _ = m.gossip.SendPathReport(to, payload) },
 		OnFailure:  onFailure,
+		OnReach:    func(r [2]pathstate.Reach) { m.agent.Post(core.NetworksChanged{Reach: r}) },
 		OnReset:    s.connsReset.Notify,
 		Log:        m.log,
 	})
@@ -182,12 +186,7 @@ func (s *secondNetwork) onReport(from netip.AddrPort, payload []byte, onSecond b
 	s.transport.OnReport(from, on, r)
 }
 
-func (s *secondNetwork) tick(context.Context) {
-	m := s.member
-	voters := m.raft.VoterLog().Last
-	rarelyRenews := m.cfg.Renew > pathstate.TickInterval
-	s.transport.Tick(func(peer fsm.InstanceID) bool { return rarelyRenews && voters.Has(m.self.ID) && voters.Has(peer) })
-}
+func (s *secondNetwork) tick(context.Context) { s.transport.Tick(s.member.raft.VoterLog().Last) }
 
 // probeTCP tests the paths to the nodes that this node may have to dial: the voters, and all nodes if
 // this node leads.

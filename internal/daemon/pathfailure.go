@@ -6,7 +6,11 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/host/carrier"
+	"github.com/quorate/quorate/internal/paths/pathstate"
+	"github.com/quorate/quorate/internal/util/slicesx"
+	"github.com/quorate/quorate/internal/vip/linktopo"
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
@@ -23,10 +27,11 @@ func (n *memberNode) onPathFailure(own netip.Addr) {
 
 func (n *memberNode) newCarrierMonitor() *carrier.Monitor {
 	return carrier.New(carrier.Config{
-		Locate: n.locateNodeAddresses,
-		Link:   n.kernel.Link,
-		OnLink: n.postLinkChange,
-		OnLost: func(own netip.Addr) election.Instant { return n.member.CarrierLost(own) },
+		Locate:    n.locateNodeAddresses,
+		OnLocated: n.postNetworkLinks,
+		Link:      n.kernel.Link,
+		OnLink:    n.postLinkChange,
+		OnLost:    func(own netip.Addr) election.Instant { return n.member.CarrierLost(own) },
 	})
 }
 
@@ -48,4 +53,24 @@ func (n *memberNode) locateNodeAddresses() map[netip.Addr]int {
 		}
 	}
 	return indexOf
+}
+
+// postNetworkLinks tells the agent which interfaces depend on each network.
+func (n *memberNode) postNetworkLinks(indexOf map[netip.Addr]int) {
+	links, err := rtnetlink.Dump("interfaces", n.kernel.Netlink().LinkList)
+	if err != nil { // the next failure of a path causes another attempt
+		n.log.Debug("failed to find the interfaces of the two networks", "error", err)
+		return
+	}
+	var located core.NetworksLocated
+	for path, own := range map[pathstate.Path]netip.AddrPort{
+		pathstate.First:  n.cfg.Address,
+		pathstate.Second: n.member.SecondAddress(),
+	} {
+		index := indexOf[own.Addr()]
+		if l, ok := slicesx.Find(links, func(l netlink.Link) bool { return l.Attrs().Index == index }); ok {
+			located.Links[path] = core.NetworkLinks{Name: l.Attrs().Name, Related: linktopo.SharingNIC(links, index)}
+		}
+	}
+	n.post(located)
 }

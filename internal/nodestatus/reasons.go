@@ -27,6 +27,7 @@ var reasons = map[string]string{
 	"daemon-restarted":  "the daemon was restarted",
 	"device-changed":    "the interface of a VIP changed",
 	"no-device":         "there is no interface for one of the VIPs",
+	"cut-off":           "the node reaches no majority on the network of the VIPs, and another node does",
 	"no-carrier":        "the interface is down or has no carrier",
 	"address-conflict":  "another host uses one of the VIPs",
 	"released-by-hand":  "an operator released the group",

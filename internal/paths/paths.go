@@ -19,15 +19,19 @@ import (
 
 // Config configures a Transport. All fields are required, and the functions must not block.
 type Config struct {
+	Self    fsm.InstanceID
 	Address netip.AddrPort // the node address
 	Boot    election.BootID
 	Lease   time.Duration
+	Renew   time.Duration
 	Now     func() election.Instant // reads the lease clock
 	Sockets Sockets
 	// SendReport sends an encoded pathstate.Report to a node on both networks.
 	SendReport func(to netip.AddrPort, payload []byte)
 	// OnFailure is called with this node's address on a path that has just gone down.
 	OnFailure func(own netip.Addr)
+	// OnReach receives news about the two networks, in order. It must not call the Transport.
+	OnReach func([2]pathstate.Reach)
 	// OnReset is called after the connections of a peer were reset.
 	OnReset func()
 	Log     *slog.Logger
@@ -47,6 +51,7 @@ type Transport struct {
 	peers    map[netip.AddrPort]*peer // by node address
 	bySecond map[netip.AddrPort]*peer
 	conns    map[*conn]bool
+	networks *pathstate.Networks
 	// renewalAt is when a renewal last arrived on each network.
 	renewalAt [2]election.Instant
 }
@@ -67,6 +72,7 @@ func New(cfg Config) *Transport {
 		closed:   make(chan struct{}),
 		bound:    make(chan struct{}),
 		conns:    map[*conn]bool{},
+		networks: pathstate.NewNetworks(cfg.Self, cfg.Renew),
 	}
 }
 
@@ -120,10 +126,16 @@ func (t *Transport) peerLocked(node netip.AddrPort) *peer {
 }
 
 // OnRenewal records that an authenticated lease renewal has arrived from a node.
-func (t *Transport) OnRenewal(from netip.AddrPort, on pathstate.Path, stamp election.Timestamp) {
+func (t *Transport) OnRenewal(from netip.AddrPort, on pathstate.Path, r election.Renewal) {
+	t.mu.Lock()
+	hasTwoPaths := t.peerLocked(from) != nil
+	if hasTwoPaths || on == pathstate.First {
+		t.networks.OnRenewal(t.cfg.Now(), r, hasTwoPaths)
+	}
+	t.mu.Unlock()
 	t.handle(from, func(p *pathstate.Peer, now election.Instant) pathstate.Actions {
 		t.renewalAt[on] = now // handle holds t.mu
-		return p.OnRenewal(now, on, stamp)
+		return p.OnRenewal(now, on, r.Stamp)
 	})
 }
 
@@ -157,20 +169,29 @@ func (t *Transport) OnCarrierLost(own netip.Addr) {
 	}
 }
 
-// Tick calls pathstate.Peer.Tick for each peer.
-func (t *Transport) Tick(isSparse func(fsm.InstanceID) bool) {
+// Tick must be called once per pathstate.TickInterval.
+func (t *Transport) Tick(voters election.VoterSet) {
+	t.mu.Lock()
+	t.publishLocked(t.networks.Tick(t.cfg.Now(), voters))
+	t.mu.Unlock()
 	for _, e := range t.Peers() {
-		sparse := isSparse(e.Instance)
+		sparse := pathstate.IsSparse(t.cfg.Renew, voters, t.cfg.Self, e.Instance)
 		t.handle(e.Address, func(p *pathstate.Peer, now election.Instant) pathstate.Actions {
 			return p.Tick(now, sparse)
 		})
 	}
 }
 
+func (t *Transport) publishLocked(news *[2]pathstate.Reach) {
+	if news != nil {
+		t.cfg.OnReach(*news)
+	}
+}
+
 // handle applies an event to the state of a peer, and carries out the resulting actions.
 func (t *Transport) handle(node netip.AddrPort, event func(*pathstate.Peer, election.Instant) pathstate.Actions) {
-	now := t.cfg.Now()
 	t.mu.Lock()
+	now := t.cfg.Now()
 	p := t.peerLocked(node)
 	if p == nil {
 		t.mu.Unlock()
@@ -178,6 +199,7 @@ func (t *Transport) handle(node netip.AddrPort, event func(*pathstate.Peer, elec
 	}
 	before := *p.state
 	actions := event(p.state, now)
+	t.publishLocked(t.networks.Observe(now, p.Instance, p.state, actions))
 	t.mu.Unlock()
 
 	if actions.Send != nil {

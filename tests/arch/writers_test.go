@@ -39,7 +39,7 @@ var nodeStateWriters = map[string]string{
 
 	"FenceAttachErr": "groups", "SupersededErr": "groups", "CoalescingNICs": "groups",
 
-	"SharedLANs": "lanreach", "RouteRetention": "lanreach",
+	"SharedLANs": "lanreach", "RouteRetention": "lanreach", "PollWitness": "lanreach",
 }
 
 // mutatingMethods lists, by field of core.NodeState, the methods that change the object in that

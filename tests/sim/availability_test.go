@@ -53,7 +53,7 @@ func (s availabilitySetup) env() Env {
 	env.ExactElections = true
 	env.SharedWitness = s.topology == sharedWitness
 	env.Document.Checks = []fsm.Check{
-		{Name: serviceCheck, ICMP: "192.0.2.1", Interval: time.Second, Timeout: 500 * time.Millisecond, Rise: 2, Fall: 3},
+		{Name: serviceCheck, TCP: "127.0.0.1:80", Interval: time.Second, Timeout: 500 * time.Millisecond, Rise: 2, Fall: 3},
 	}
 	g := &env.Document.Groups[0]
 	g.Checks = []string{serviceCheck}

@@ -1,7 +1,10 @@
 package sim
 
 import (
+	"cmp"
+
 	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/paths/pathstate"
 )
@@ -9,9 +12,10 @@ import (
 // pathTransport is the simulator's counterpart of paths.Transport: it carries out the decisions of
 // package pathstate for one process. Hosts learn of each other's second addresses at once.
 type pathTransport struct {
-	peers   [maxHosts]*pathstate.Peer // nil unless both hosts have the second network
-	conns   [maxHosts]*connection     // the connections that this process has dialled
-	backlog []func()                  // the events that wait for a frozen process
+	peers    [maxHosts]*pathstate.Peer // nil unless both hosts have the second network
+	conns    [maxHosts]*connection     // the connections that this process has dialled
+	networks *pathstate.Networks       // nil without the second network
+	backlog  []func()                  // the events that wait for a frozen process
 }
 
 // A pathEvent is a call of one method of pathstate.Peer.
@@ -38,8 +42,32 @@ func (p *process) startPaths() {
 			o.updatePeer(p.host)
 		}
 	}
-	if p.hasSecondNetwork() {
-		p.afterIfAlive(p.w.jitter(0, pathstate.TickInterval), p.tickPaths)
+	if !p.hasSecondNetwork() {
+		return
+	}
+	p.paths.networks = pathstate.NewNetworks(p.node.ID, config.DefaultRenew(p.lease))
+	var located core.NetworksLocated
+	for _, path := range pathstate.Both {
+		located.Links[path].Name = cmp.Or(p.w.env.Networks.linkOf(path), path.String())
+	}
+	p.afterIfAlive(p.w.jitter(0, pathstate.TickInterval), func() {
+		p.post(located)
+		p.tickPaths()
+	})
+}
+
+// linkOf returns the interface that carries both a network and VIPs, or "" if the network has no clients.
+func (l NetworkLayout) linkOf(path pathstate.Path) string {
+	if l.HasClients[path] {
+		return device
+	}
+	return ""
+}
+
+// postReach passes news about the networks, which may be nil, to the agent.
+func (p *process) postReach(news *[2]pathstate.Reach) {
+	if news != nil {
+		p.post(core.NetworksChanged{Reach: *news})
 	}
 }
 
@@ -56,10 +84,10 @@ func (p *process) tickPaths() {
 	if p.frozen {
 		return
 	}
-	rarelyRenews := config.DefaultRenew(p.lease) > pathstate.TickInterval
 	voters := p.raftState.voters.Last
+	p.postReach(p.paths.networks.Tick(p.clock(), voters))
 	for _, o := range p.w.hosts {
-		sparse := rarelyRenews && voters.Has(p.node.ID) && voters.Has(o.node.ID)
+		sparse := pathstate.IsSparse(config.DefaultRenew(p.lease), voters, p.node.ID, o.node.ID)
 		p.handlePathEvent(o, func(peer *pathstate.Peer, now election.Instant) pathstate.Actions {
 			return peer.Tick(now, sparse)
 		})
@@ -68,15 +96,17 @@ func (p *process) tickPaths() {
 
 // observePath passes a datagram that has arrived on a path to the path state, if it is a renewal.
 func (p *process) observePath(from *host, on pathstate.Path, msg any) {
-	if p.paths.peers[from.i] == nil {
+	if p.paths.networks == nil {
 		return
 	}
-	if r, ok := msg.(election.Renewal); ok && r.Part == 0 {
-		stamp := r.Stamp
-		p.handlePathEvent(from, func(peer *pathstate.Peer, now election.Instant) pathstate.Actions {
-			return peer.OnRenewal(now, on, stamp)
-		})
+	r, ok := msg.(election.Renewal)
+	if !ok || r.Part != 0 {
+		return
 	}
+	p.whenThawed(func() { p.paths.networks.OnRenewal(p.clock(), r, p.paths.peers[from.i] != nil) })
+	p.handlePathEvent(from, func(peer *pathstate.Peer, now election.Instant) pathstate.Actions {
+		return peer.OnRenewal(now, on, r.Stamp)
+	})
 }
 
 // isLateCopy reports whether the process drops a datagram. A frozen process keeps all of them, because
@@ -98,9 +128,13 @@ func (p *process) notifyCarrierLost(path pathstate.Path) {
 // handlePathEvent applies an event to the state of the paths to o, and performs the actions.
 func (p *process) handlePathEvent(o *host, event pathEvent) {
 	p.whenThawed(func() {
-		if peer := p.paths.peers[o.i]; peer != nil {
-			p.performPathActions(o, event(peer, p.clock()))
+		peer := p.paths.peers[o.i]
+		if peer == nil || p.paths.networks == nil {
+			return
 		}
+		actions := event(peer, p.clock())
+		p.postReach(p.paths.networks.Observe(p.clock(), o.node.ID, peer, actions))
+		p.performPathActions(o, actions)
 	})
 }
 

@@ -25,11 +25,13 @@ const (
 	pollPeriod = 1100 * time.Millisecond
 )
 
-// Config configures a Monitor. OnLink and OnLost are never called concurrently.
+// Config configures a Monitor. OnLink and OnLost are never called concurrently. All fields are required.
 type Config struct {
 	// Locate returns the index of the interface of each node address that is on the host.
 	Locate func() map[netip.Addr]int
-	Link   func(name string) (kernel.LinkInfo, error)
+	// OnLocated is called after Locate, with the interface that has, or last had, each node address.
+	OnLocated func(indexOf map[netip.Addr]int)
+	Link      func(name string) (kernel.LinkInfo, error)
 	// OnLink receives every notification, and the changes that polling finds. workedAt is the result
 	// of OnLost, or zero.
 	OnLink func(change kernel.LinkChange, workedAt election.Instant)
@@ -99,7 +101,7 @@ func (m *Monitor) Run(ctx context.Context) error {
 		case <-next:
 		}
 		if time.Since(locatedAt) >= time.Second {
-			m.locate()
+			m.cfg.OnLocated(m.locate())
 			locatedAt = time.Now()
 		}
 		next = nil
@@ -109,7 +111,8 @@ func (m *Monitor) Run(ctx context.Context) error {
 	}
 }
 
-func (m *Monitor) locate() {
+// locate updates indexOf, and returns a copy of it.
+func (m *Monitor) locate() map[netip.Addr]int {
 	found := m.cfg.Locate()
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -119,6 +122,7 @@ func (m *Monitor) locate() {
 		}
 		m.indexOf[own] = index
 	}
+	return maps.Clone(m.indexOf)
 }
 
 // poll reads the carrier of the node addresses' interfaces, and reports whether the kernel has yet to

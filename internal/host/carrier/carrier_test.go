@@ -25,6 +25,11 @@ func TestMonitor(t *testing.T) {
 				}
 				return map[netip.Addr]int{netip.MustParseAddr("10.0.0.1"): 2}
 			},
+			OnLocated: func(indexOf map[netip.Addr]int) {
+				if index := indexOf[netip.MustParseAddr("10.0.0.1")]; index != 2 {
+					t.Errorf("OnLocated got the index %d, want 2 even after the address was removed", index)
+				}
+			},
 			Link: func(string) (kernel.LinkInfo, error) {
 				polls.Add(1)
 				return kernel.LinkInfo{Index: 2, Carrier: !unplugged.Load()}, nil

@@ -2,13 +2,15 @@
 //
 // Nodes send every datagram on both networks, so only TCP connections need a choice. A [Peer] makes
 // that choice by comparing the two copies of each lease renewal, and from the [Report]s in which the
-// peer shares its own comparison. No decision in this package affects safety.
+// peer shares its own comparison. [Networks] combines all peers, and finds a node that is cut off from
+// a network on which others still reach a majority. No decision in this package affects safety.
 package pathstate
 
 import (
 	"time"
 
 	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/fsm"
 )
 
 // A Path is the way to a peer over one of the two networks.
@@ -66,6 +68,8 @@ type Actions struct {
 	Send *Report
 	// Failed marks the paths that have just gone down.
 	Failed [2]bool
+	// Recovered marks the paths that have just come up, including the second path at its first datagram.
+	Recovered [2]bool
 	// Reset marks the paths on which the connections to and from the peer are to be reset.
 	Reset [2]bool
 	// ExpireAfter, if not zero, is the delay after which Peer.Expire must be called.
@@ -86,6 +90,11 @@ type Peer struct {
 	heardUntil        election.Instant
 	ticks             int
 
+	// The evidence for Networks.
+	receivedAt [2]election.Instant // when a datagram last arrived in time
+	contactAt  [2]election.Instant // when datagrams last passed in both directions
+	majority   [2]majoritySample   // from the peer's last report
+
 	// The conclusions, which only conclude updates.
 	down          [2]bool
 	abandoned     [2]bool // the path is unusable, and the other one is usable
@@ -104,16 +113,24 @@ func (p *Peer) OnRenewal(now election.Instant, on Path, stamp election.Timestamp
 	if p.inbound.isNew(stamp) {
 		p.heardUntil = now.Add(silentAfter)
 	}
+	wasConfirmed := p.inbound.confirmed
 	// Raft's timeouts stop growing with the lease, so the tolerated lag must stop too.
 	delay := p.inbound.observe(now, on, stamp, min(p.lease, 4*TickInterval))
 	a := p.conclude(now)
 	a.ExpireAfter = delay
+	a.Recovered[Second] = a.Recovered[Second] || !wasConfirmed && p.inbound.confirmed
+	if !p.isBehind(on) {
+		p.receivedAt[on] = now
+		if now >= p.outboundDownUntil[on] {
+			p.contactAt[on] = now
+		}
+	}
 	return a
 }
 
 // OnReport records that a report of the peer has arrived on a path.
 func (p *Peer) OnReport(now election.Instant, on Path, r Report) Actions {
-	p.recordOutbound(now, r)
+	p.recordReport(now, r)
 	needsReply := r.Query && p.inbound.isNew(r.Stamp)
 	a := p.OnRenewal(now, on, r.Stamp)
 	if needsReply {
@@ -122,12 +139,13 @@ func (p *Peer) OnReport(now election.Instant, on Path, r Report) Actions {
 	return a
 }
 
-// recordOutbound replaces the peer's previous report, unless r is outdated. A path that has just
+// recordReport replaces the peer's previous report, unless r is outdated. A path that has just
 // recovered is thus usable at once if the other one fails.
-func (p *Peer) recordOutbound(now election.Instant, r Report) {
+func (p *Peer) recordReport(now election.Instant, r Report) {
 	// The echo dates the report by this node's clock, so a delayed or replayed report has already
 	// expired.
-	expiresAt := min(r.Echo.At, now).Add(reportTTL)
+	sentAfter := min(r.Echo.At, now)
+	expiresAt := sentAfter.Add(reportTTL)
 	isSuperseded := r.Stamp.Boot == p.lastReport.Boot && r.Stamp.At < p.lastReport.At
 	if r.Echo.Boot != p.boot || now >= expiresAt || isSuperseded {
 		return
@@ -137,6 +155,11 @@ func (p *Peer) recordOutbound(now election.Instant, r Report) {
 		p.outboundDownUntil[path] = 0
 		if r.Failed[path] {
 			p.outboundDownUntil[path] = expiresAt
+		}
+		// A lossy path is down, but still carries some datagrams.
+		p.contactAt[path] = max(p.contactAt[path], min(p.receivedAt[path], r.Received[path]))
+		if at := r.MajorityAt[path]; at != 0 && at <= r.Stamp.At {
+			p.majority[path] = majoritySample{peerClock: at, notBefore: sentAfter.Add(-r.Stamp.At.Sub(at))}
 		}
 	}
 }
@@ -175,9 +198,14 @@ func (p *Peer) OnProbe(now election.Instant, connected [2]bool) Actions {
 	return p.conclude(now)
 }
 
-// Tick queries the peer while its second address is unconfirmed or a path has failed. sparse says
-// that the two nodes depend on their connections, and that this node renews less often than it
-// ticks. Reports then fill the gaps between the renewals.
+// IsSparse reports whether two nodes depend on their connections, because both are voters, and renew
+// less often than they tick.
+func IsSparse(renew time.Duration, voters election.VoterSet, self, peer fsm.InstanceID) bool {
+	return renew > TickInterval && voters.Has(self) && voters.Has(peer)
+}
+
+// Tick queries the peer while its second address is unconfirmed or a path has failed. If sparse, the
+// result of IsSparse, is true, Reports also fill the gaps between the renewals.
 func (p *Peer) Tick(now election.Instant, sparse bool) Actions {
 	a := p.Expire(now) // in case the caller's timer has fired early by the lease clock
 	inDoubt := !p.inbound.confirmed || p.inbound.failedPaths() != [2]bool{}
@@ -191,10 +219,11 @@ func (p *Peer) Tick(now election.Instant, sparse bool) Actions {
 
 func (p *Peer) report(now election.Instant, query bool) *Report {
 	return &Report{
-		Stamp:  election.Timestamp{Boot: p.boot, At: now},
-		Echo:   p.inbound.newest(),
-		Failed: p.inbound.failedPaths(),
-		Query:  query,
+		Stamp:    election.Timestamp{Boot: p.boot, At: now},
+		Echo:     p.inbound.newest(),
+		Failed:   p.inbound.failedPaths(),
+		Query:    query,
+		Received: [2]election.Instant{p.inbound.paths[First].newest, p.inbound.paths[Second].newest},
 	}
 }
 
@@ -204,6 +233,7 @@ func (p *Peer) conclude(now election.Instant) (a Actions) {
 	for _, path := range Both {
 		down := p.inbound.paths[path].failed || now < p.outboundDownUntil[path]
 		a.Failed[path] = down && !p.down[path]
+		a.Recovered[path] = !down && p.down[path]
 		p.down[path] = down
 		if down {
 			p.unstableUntil[path] = now.Add(UnstableFor)
@@ -227,8 +257,13 @@ func (p *Peer) IsLateCopy(on Path, message any) bool {
 	if _, isRelease := message.(election.Release); isRelease {
 		return false // no sign of life, and useful at any time
 	}
-	isBehind := p.inbound.paths[on].failed || p.inbound.late[on]
-	return isBehind && !p.inbound.paths[on.Other()].failed
+	return p.isBehind(on)
+}
+
+// isBehind reports whether a path delivers only what the other path has delivered long ago.
+func (p *Peer) isBehind(on Path) bool {
+	isLate := p.inbound.paths[on].failed || p.inbound.late[on]
+	return isLate && !p.inbound.paths[on.Other()].failed
 }
 
 // IsConfirmed reports whether a datagram of the peer has arrived from its second address. Until

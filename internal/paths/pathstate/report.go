@@ -3,12 +3,14 @@ package pathstate
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 
 	"github.com/quorate/quorate/election"
 )
 
 // A Report tells a peer on which paths its datagrams fail to arrive, which the peer cannot observe
-// if the fault affects only one direction. Only nodes that announce a second address get reports.
+// if the fault affects only one direction, and on which networks the sender reaches a majority. Only
+// nodes that announce a second address get reports.
 //
 // The fields are encoded in order, in big endian. Trailing bytes are ignored, so that later
 // versions can add fields.
@@ -17,7 +19,18 @@ type Report struct {
 	Echo   election.Timestamp // the newest timestamp that the sender has from the receiver
 	Failed [2]bool            // by Path
 	Query  bool               // the receiver is to reply with a Report
+
+	// Release f0b6f2b9 does not send the fields below, which are then zero. Both are indexed by Path.
+
+	Received   [2]election.Instant // like Echo.At, for each path
+	MajorityAt [2]election.Instant // the sender's Reach.MajorityAt, on the clock of Stamp
 }
+
+// Lengths of an encoded Report.
+const (
+	shortReportLen = 51 // up to and including Query
+	reportLen      = shortReportLen + 32
+)
 
 // Encode returns the payload of the datagram that carries r.
 func (r Report) Encode() []byte {
@@ -27,6 +40,9 @@ func (r Report) Encode() []byte {
 
 // DecodeReport is the inverse of Report.Encode.
 func DecodeReport(payload []byte) (Report, error) {
+	if len(payload) >= shortReportLen && len(payload) < reportLen {
+		payload = slices.Concat(payload[:shortReportLen], make([]byte, reportLen-shortReportLen))
+	}
 	var r Report
 	if _, err := binary.Decode(payload, binary.BigEndian, &r); err != nil {
 		return Report{}, fmt.Errorf("decode a path report of %d bytes: %w", len(payload), err)

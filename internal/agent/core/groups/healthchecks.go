@@ -159,6 +159,6 @@ func (gs *Groups) onHealthCheckResult(ev core.CheckResult) {
 	gs.onCheckRun(prev, ev)
 	if changed {
 		gs.updateRouters()
-		gs.onEligibilityChanged()
+		gs.OnEligibilityChanged()
 	}
 }

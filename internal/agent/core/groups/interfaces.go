@@ -44,7 +44,7 @@ func (gs *Groups) onLinkChange(ev core.LinkChanged) {
 			g.resolveLinks()
 		}
 	}
-	gs.onEligibilityChanged()
+	gs.OnEligibilityChanged()
 }
 
 // isLinkInUse reports whether any group uses the interface.

@@ -47,7 +47,9 @@ func (gs *Groups) RecordPeerServiceEnd(peer fsm.InstanceID, group string, until 
 
 // recordOwnServiceEnd is called when an active group is closed, before its deadline is cleared.
 func (g *group) recordOwnServiceEnd() {
-	until := min(g.shared.Now, g.earliestCutoff(), g.groups.LANs.ReachableUntil(g.name))
+	// A node can get a group long after it has lost the LAN, and the previous owner served until then.
+	reachableUntil := max(g.groups.LANs.ReachableUntil(g.name), g.lastServed.at)
+	until := min(g.shared.Now, g.earliestCutoff(), reachableUntil)
 	if g.notified.closeReason == election.UnfitKernelRefused.String() { // the addresses may be long gone
 		until = min(until, g.reconcile.lastSuccessAt)
 	}

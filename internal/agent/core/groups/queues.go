@@ -36,7 +36,7 @@ func (gs *Groups) UpdateQueueDelays() {
 				"lease; this node cannot hold the group",
 				"device", wait.Device, "queue", wait.Kind, "for", wait.For,
 				"bound", gs.shared.State.Document.MaxHold-gs.shared.Lease)
-			gs.onEligibilityChanged()
+			gs.OnEligibilityChanged()
 		} else if wait.For < prev.For {
 			g.MarkDirty()
 		}

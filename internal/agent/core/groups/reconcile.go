@@ -119,7 +119,7 @@ func (gs *Groups) onReconcileResult(ev core.ReconcileResult) {
 	}
 	if !gs.shared.Standalone {
 		if changed := gs.VIPBlocklist.Update(ev.Foreign, ev.Loopback, ev.ManualVIPs); changed {
-			gs.onEligibilityChanged()
+			gs.OnEligibilityChanged()
 		}
 	}
 	for _, group := range ev.Groups {
