@@ -208,7 +208,8 @@ func IsSparse(renew time.Duration, voters election.VoterSet, self, peer fsm.Inst
 // result of IsSparse, is true, Reports also fill the gaps between the renewals.
 func (p *Peer) Tick(now election.Instant, sparse bool) Actions {
 	a := p.Expire(now) // in case the caller's timer has fired early by the lease clock
-	inDoubt := !p.inbound.confirmed || p.inbound.failedPaths() != [2]bool{}
+	// A peer stops reporting when a path has recovered, so only a query shows that without delay.
+	inDoubt := !p.inbound.confirmed || p.down != [2]bool{}
 	due := now < p.heardUntil || p.ticks%ticksPerSilentQuery == 0
 	p.ticks++
 	if due && (inDoubt || sparse) {
