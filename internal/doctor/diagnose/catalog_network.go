@@ -105,11 +105,11 @@ var networkCatalog = map[string]catalogEntry{
 	"no-hellos": {
 		cause: "`second_network` is set, and hello frames do not pass between the nodes on an interface " +
 			"that carries VIPs.",
-		impact: "an owner that is cut off from that LAN but has carrier keeps its lease over the other network, " +
-			"so its VIPs stay down",
-		advice: "allow broadcasts with EtherType 0x88B5 on that LAN; otherwise remove second_network, " +
-			"or give the groups an `icmp` health check of their gateway and accept this warning",
-		topic: "failover.md",
+		impact: "an owner that is cut off from that LAN but has carrier is replaced only if the other nodes reach " +
+			"a majority of the voters there, and about a second later than with hellos",
+		advice: "allow broadcasts with EtherType 0x88B5 on that LAN, or give the groups an `icmp` health check " +
+			"of their gateway",
+		topic: "failover.md#losing-the-lan-with-a-second-network",
 	},
 	"single-path": {
 		cause:  "second_network is set, but only one of the two networks works between this node and another.",
