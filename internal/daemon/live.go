@@ -13,7 +13,7 @@ import (
 	"github.com/quorate/quorate/internal/cluster"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/host"
-	"github.com/quorate/quorate/internal/host/lanwatch"
+	"github.com/quorate/quorate/internal/lan/lanwatch"
 	"github.com/quorate/quorate/internal/metrics"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/vipctl"

@@ -119,7 +119,7 @@ func (o *availabilityOracle) begin(injected faultSet) {
 		if lossEnds || carrierReturns {
 			o.detectionTime = max(o.detectionTime, recoveryTime)
 		}
-		if losses := o.hosts[i].hellos.losses; carrierReturns && losses > 1 && o.env.Networks.HasClients != [2]bool{} {
+		if losses := o.hosts[i].lanLosses(device); carrierReturns && losses > 1 && o.env.Networks.HasClients != [2]bool{} {
 			o.detectionTime = max(o.detectionTime, recoveryTime<<min(losses-1, maxRecoveryDoublings))
 		}
 		if h.hungDisk && h != o.faults.hosts[i] {

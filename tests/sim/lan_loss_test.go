@@ -17,7 +17,7 @@ func TestOutageStartsWhenLANLastWorked(t *testing.T) {
 	for name, event := range map[string]func(h *host, at election.Instant) core.Event{
 		"cut off": func(h *host, at election.Instant) core.Event {
 			lost := hello.Status{State: hello.Lost, Paired: true}
-			return core.HelloResult{Link: device, Gen: h.hellos.Gen, Status: lost, ReachableAt: at}
+			return core.HelloResult{Link: device, Gen: h.lanGen(device), Status: lost, ReachableAt: at}
 		},
 		"no carrier": func(_ *host, at election.Instant) core.Event {
 			return core.LinkChanged{Name: device, WorkedAt: at}

@@ -102,7 +102,7 @@ func (pr *placementRun) healthyView(st *fsm.State, l *host) fsm.PlacementView {
 		v.Nodes[id] = n
 	}
 	for _, h := range pr.hosts { // a host that regained the LAN gets no new groups for a while
-		if n, in := v.Nodes[h.node.ID]; in && h.process != nil && h.hellos.state == hello.HoldDown {
+		if n, in := v.Nodes[h.node.ID]; in && h.process != nil && h.lanState(device) == hello.HoldDown {
 			n.NoLAN = map[string]bool{}
 			for _, g := range st.Document.Groups {
 				n.NoLAN[g.Name] = st.Assignments[g.Name].Owner != h.node.ID

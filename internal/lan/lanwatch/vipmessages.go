@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/internal/lan"
 	"github.com/quorate/quorate/internal/util/slicesx"
 	"github.com/quorate/quorate/vipctl/hello"
 )
@@ -38,10 +39,10 @@ const (
 // A vipMessage is sent to all peers as vipMessageMarker followed by JSON. One field is set.
 type vipMessage struct {
 	// Request asks the node that holds this VIP for its host addresses on the VIP's LAN.
-	Request netip.Addr      `json:"request,omitzero"`
-	Reply   *hostAddrsReply `json:"reply,omitempty"`
-	Report  *vipReport      `json:"report,omitempty"`
-	LANs    *lanReports     `json:"lans,omitempty"` // earlier releases ignore it
+	Request netip.Addr        `json:"request,omitzero"`
+	Reply   *hostAddrsReply   `json:"reply,omitempty"`
+	Report  *vipReport        `json:"report,omitempty"`
+	LANs    *lan.BurstReports `json:"lans,omitempty"` // earlier releases ignore it
 }
 
 // A hostAddrsReply lists the owner's own addresses on the interface of a VIP, in the VIP's address
@@ -67,9 +68,9 @@ type unansweredVIP struct {
 
 // A vipInbox holds the messages received from peers.
 type vipInbox struct {
-	requests   chan netip.Addr
-	replies    chan hostAddrsReply
-	lanReports chan lanReports
+	requests     chan netip.Addr
+	replies      chan hostAddrsReply
+	burstReports chan lan.BurstReports
 
 	mu      sync.Mutex
 	reports map[string]vipReport // by node name
@@ -77,10 +78,10 @@ type vipInbox struct {
 
 func newVIPInbox() *vipInbox {
 	return &vipInbox{
-		requests:   make(chan netip.Addr, vipQueueLen),
-		replies:    make(chan hostAddrsReply, vipQueueLen),
-		lanReports: make(chan lanReports, suspectQueueLen),
-		reports:    map[string]vipReport{},
+		requests:     make(chan netip.Addr, vipQueueLen),
+		replies:      make(chan hostAddrsReply, vipQueueLen),
+		burstReports: make(chan lan.BurstReports, suspectQueueLen),
+		reports:      map[string]vipReport{},
 	}
 }
 
@@ -100,7 +101,7 @@ func (in *vipInbox) receive(now election.Instant, body []byte) error {
 	case m.Report != nil:
 		in.storeReport(now, *m.Report)
 	case m.LANs != nil:
-		trySend(in.lanReports, *m.LANs)
+		trySend(in.burstReports, *m.LANs)
 	}
 	return nil
 }

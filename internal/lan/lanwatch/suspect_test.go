@@ -44,8 +44,8 @@ func TestSuspectLANs(t *testing.T) {
 			h := w.hellos.Load()
 			h.mu.Lock()
 			defer h.mu.Unlock()
-			if got := h.ports["eth1"].reachableAt(w.now()); got != wantAt {
-				t.Errorf("%s: reachableAt() = %v, want %v", tt.name, got, wantAt)
+			if got := h.node.Port("eth1").ReachableAt(w.now()); got != wantAt {
+				t.Errorf("%s: ReachableAt() = %v, want %v", tt.name, got, wantAt)
 			}
 		})
 	}

@@ -1,4 +1,4 @@
-package lanloss
+package lan
 
 import (
 	"cmp"
@@ -20,14 +20,14 @@ const (
 	tieBreakAfter = 3 * hello.Interval
 )
 
-// A Path is the confirmed loss between this port and another node, in percent.
-type Path struct {
+// A LossyPath is the confirmed loss between this port and another node, in percent.
+type LossyPath struct {
 	Node    hello.ShortID
 	Out, In uint8
 }
 
-// Loss returns the lossy paths of this port, or nil if there are none or other ports explain them.
-func (m *Meter) Loss() (paths []Path) {
+// lossyPaths returns the lossy paths of this port, or nil if there are none or other ports explain them.
+func (m *lossMeter) lossyPaths() (paths []LossyPath) {
 	if !m.blamed {
 		return nil
 	}
@@ -39,23 +39,23 @@ func (m *Meter) Loss() (paths []Path) {
 	return paths
 }
 
-func (m *Meter) pathTo(p *peer) (path Path, lossy bool) {
-	path = Path{Node: p.latest.node, In: p.inbound.percent()}
+func (m *lossMeter) pathTo(p *meteredPort) (path LossyPath, lossy bool) {
+	path = LossyPath{Node: p.latest.node, In: p.inbound.percent()}
 	for _, s := range p.latest.suspects {
-		if s.port == m.Port {
+		if s.port == m.port {
 			path.Out = s.percent
 		}
 	}
 	return path, path.In > 0 || path.Out > 0
 }
 
-func (m *Meter) updateBlame(now election.Instant) {
+func (m *lossMeter) updateBlame(now election.Instant) {
 	counts := m.countLossyPaths()
 	var worse, tied bool
 	for id, p := range m.peers {
 		if _, lossy := m.pathTo(p); lossy {
-			worse = worse || counts[m.Port] > counts[id]
-			tied = tied || counts[m.Port] == counts[id]
+			worse = worse || counts[m.port] > counts[id]
+			tied = tied || counts[m.port] == counts[id]
 		}
 	}
 	if worse || !tied {
@@ -75,12 +75,12 @@ func (m *Meter) updateBlame(now election.Instant) {
 }
 
 // countLossyPaths returns for each port with how many others it has loss, in either direction.
-func (m *Meter) countLossyPaths() map[PortID]int {
-	counts := map[PortID]int{}
-	seen := map[[2]PortID]bool{}
-	add := func(receiver PortID, suspects []suspect) {
+func (m *lossMeter) countLossyPaths() map[portID]int {
+	counts := map[portID]int{}
+	seen := map[[2]portID]bool{}
+	add := func(receiver portID, suspects []suspect) {
 		for _, s := range suspects {
-			ends := [2]PortID{min(receiver, s.port), max(receiver, s.port)}
+			ends := [2]portID{min(receiver, s.port), max(receiver, s.port)}
 			if s.percent > 0 && !seen[ends] {
 				seen[ends] = true
 				counts[receiver]++
@@ -88,7 +88,7 @@ func (m *Meter) countLossyPaths() map[PortID]int {
 			}
 		}
 	}
-	add(m.Port, m.suspects)
+	add(m.port, m.suspects)
 	for id, p := range m.peers {
 		add(id, p.latest.suspects)
 	}

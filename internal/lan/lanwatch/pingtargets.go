@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/lan"
 	"github.com/quorate/quorate/vipctl"
 )
 
@@ -13,10 +14,10 @@ const maxPingTargets = 8
 
 // startPing pings known hosts on the port's LAN in the background, and records a reply. h.mu must
 // be held.
-func (h *helloRunner) startPing(p *helloPort) {
+func (h *helloRunner) startPing(p *lan.Port) {
 	w := h.watcher
-	link := p.HelloLink // copied, because the ping runs without h.mu
-	peers := p.peerMACs()
+	link := p.Config() // copied, because the ping runs without h.mu
+	peers := h.peerMACs(link.Link)
 	h.pings.Go(func() {
 		ping, err := w.cachedPing(link, peers)
 		if err == nil && len(ping.targets) > 0 {
@@ -31,20 +32,17 @@ func (h *helloRunner) startPing(p *helloPort) {
 func (h *helloRunner) recordPingReply(link core.HelloLink) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if p := h.ports[link.Link]; p != nil && p.Gen == link.Gen {
-		now := h.watcher.now()
-		p.RecordReply(now)
-		p.detector.RecordReply(now)
-	}
+	h.node.Port(link.Link).RecordReply(h.watcher.now(), link.Gen)
 }
 
 // peerMACs returns the MAC addresses from which hellos have arrived.
-func (p *helloPort) peerMACs() (macs []vipctl.MAC) {
-	if p.socket == nil {
+func (h *helloRunner) peerMACs(link string) (macs []vipctl.MAC) {
+	socket := h.sockets[link]
+	if socket == nil {
 		return nil
 	}
-	for _, node := range p.Nodes {
-		if mac, ok := vipctl.MACOf(p.socket.MACOf(node)); ok {
+	for _, node := range h.node.Members() {
+		if mac, ok := vipctl.MACOf(socket.MACOf(node)); ok {
 			macs = append(macs, mac)
 		}
 	}

@@ -1,7 +1,7 @@
 // Package lanwatch observes the LANs on which the cluster's VIPs are served.
 //
 // It tracks which neighbours communicate with the VIPs, and sends them unicast announcements after
-// a takeover. It exchanges hellos, the broadcasts with which nodes test their LAN connectivity. It
+// a takeover. It provides the sockets, pings and timer with which package lan tests connectivity. It
 // also watches for other hosts that claim a VIP held here, and probes the VIPs of other nodes.
 package lanwatch
 
@@ -20,6 +20,7 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/clock"
 	"github.com/quorate/quorate/internal/host"
+	"github.com/quorate/quorate/internal/lan"
 	"github.com/quorate/quorate/internal/util/loglimit"
 	"github.com/quorate/quorate/internal/util/syncx"
 	"github.com/quorate/quorate/vipctl"
@@ -42,7 +43,7 @@ type Watcher struct {
 	// The latest set of interfaces on which to test LAN connectivity.
 	helloConfig  chan core.SetHelloLinks
 	hellos       atomic.Pointer[helloRunner]
-	pathFailures chan pathFailure
+	pathFailures chan lan.PathFailure
 	vipInbox     *vipInbox
 
 	mu             sync.Mutex            // guards the fields below; never held during a kernel call
@@ -96,7 +97,7 @@ func newWatcher(k lanKernel, doc func() fsm.Document, post func(core.Event), log
 		helloConfig:  make(chan core.SetHelloLinks, 1),
 		links:        map[string]*linkState{},
 		unicastJobs:  map[*unicastJob]bool{},
-		pathFailures: make(chan pathFailure, suspectQueueLen),
+		pathFailures: make(chan lan.PathFailure, suspectQueueLen),
 		vipInbox:     newVIPInbox(),
 	}
 }

@@ -1,10 +1,8 @@
-package lanwatch
+package lan
 
 import (
 	"fmt"
-	"log/slog"
 	"math/rand/v2"
-	"net"
 	"slices"
 	"testing"
 	"time"
@@ -16,7 +14,7 @@ import (
 	"github.com/quorate/quorate/vipctl/hello"
 )
 
-// A lossLab runs the helloRunners of several nodes in virtual time.
+// A lossLab runs several Nodes in virtual time.
 type lossLab struct {
 	t       *testing.T
 	rng     *rand.Rand
@@ -29,10 +27,9 @@ type lossLab struct {
 }
 
 type labNode struct {
-	lanKernel
 	lab             *lossLab
 	name            string
-	runner          *helloRunner
+	node            *Node
 	sockets         map[string]*labSocket
 	wakeAt          election.Instant
 	lossOut, lossIn float64
@@ -72,13 +69,11 @@ func newLossLab(t *testing.T, seed, nodes, links int) *lossLab {
 }
 
 func (n *labNode) restart() {
-	w := newWatcher(n, nil, func(core.Event) {}, slog.New(slog.DiscardHandler))
-	w.now = func() election.Instant { return n.lab.now }
 	n.sockets = map[string]*labSocket{}
-	n.runner = &helloRunner{watcher: w, ports: map[string]*helloPort{}}
+	n.node = &Node{}
 	config := n.lab.config
 	config.Self = n.lab.tags[n.name]
-	n.runner.configure(config)
+	n.node.Configure(n.lab.now, config)
 	n.pause(time.Second)
 }
 
@@ -87,15 +82,7 @@ func (n *labNode) pause(limit time.Duration) {
 	n.wakeAt = n.lab.now.Add(time.Duration(n.lab.rng.Int64N(int64(limit))))
 }
 
-func (n *labNode) OpenHelloSocket(link string, _ hello.ShortID) (helloSocket, error) {
-	n.sockets[link] = &labSocket{node: n, link: link}
-	return n.sockets[link], nil
-}
-
-func (s *labSocket) MACOf(hello.ShortID) net.HardwareAddr { return nil }
-func (s *labSocket) Close() error                         { return nil }
-
-func (s *labSocket) Broadcast(h hello.Hello) error {
+func (s *labSocket) broadcast(h hello.Hello) {
 	const socketCapacity = 30
 	l := s.node.lab
 	if h.From == 0 {
@@ -105,7 +92,7 @@ func (s *labSocket) Broadcast(h hello.Hello) error {
 		h.Extension = nil
 	}
 	if l.rng.Float64() < s.node.lossOut {
-		return nil
+		return
 	}
 	frame := labFrame{must.Get(hello.Parse(h.Append(nil)))(l.t), l.now}
 	for _, n := range l.nodes {
@@ -116,15 +103,30 @@ func (s *labSocket) Broadcast(h hello.Hello) error {
 			}
 		}
 	}
-	return nil
 }
 
-func (s *labSocket) Poll(receive func(time.Duration, hello.Hello)) (bool, error) {
-	for _, f := range s.queue {
-		receive(s.node.lab.now.Sub(f.at), f.Hello)
+func (n *labNode) step() {
+	now := n.lab.now
+	for _, p := range n.node.Ports() {
+		link := p.Config().Link
+		if p.NeedsSocket(now) {
+			n.sockets[link] = &labSocket{node: n, link: link}
+			p.SocketOpened()
+		}
+		if s := n.sockets[link]; p.NeedsFrames(now) {
+			for _, f := range s.queue {
+				p.Receive(f.at, f.Hello)
+			}
+			s.queue = s.queue[:0]
+		}
 	}
-	s.queue = s.queue[:0]
-	return false, nil
+	actions, _ := n.node.Step(now)
+	for _, do := range actions {
+		if do.Frame != nil {
+			n.sockets[do.Port.Config().Link].broadcast(*do.Frame)
+		}
+	}
+	n.wakeAt = n.node.DueAt()
 }
 
 func (l *lossLab) run(d time.Duration) {
@@ -139,8 +141,8 @@ func (l *lossLab) run(d time.Duration) {
 
 func (n *labNode) poll() {
 	l := n.lab
-	n.wakeAt = l.now.Add(n.runner.pollAll())
-	reporting := len(n.runner.lossyInterfaces(l.tags)) > 0
+	n.step()
+	reporting := slices.ContainsFunc(n.node.Ports(), func(p *Port) bool { return len(p.LossyPaths()) > 0 })
 	switch {
 	case reporting && !n.reporting:
 		l.changes = append(l.changes, "+"+n.name)
@@ -244,7 +246,7 @@ func TestNoLossOnHealthyLAN(t *testing.T) {
 			n.restart()
 		}},
 		{"rare loss", 3, 1, true, func(n *labNode) { n.lossOut = 0.003 }},
-		{"unanswered probes", 3, 1, true, func(n *labNode) { n.runner.ports["eth0"].loss.Suspect(1) }},
+		{"unanswered probes", 3, 1, true, func(n *labNode) { n.node.Port("eth0").SuspectLoss(1) }},
 		{"total outages", 3, 1, true, func(n *labNode) {
 			n.lossOut = 1
 			n.lossIn = 1

@@ -2,7 +2,6 @@ package lanwatch
 
 import (
 	"context"
-	"maps"
 	"net/netip"
 	"slices"
 	"sync"
@@ -164,21 +163,13 @@ func (h *helloRunner) publishUnanswered(st nodestatus.Status, prev, unanswered [
 	if st.FormatVersion >= vipMessageLevel && len(prev)+len(unanswered) > 0 {
 		h.watcher.sendVIPMessage(vipMessage{Report: &vipReport{Node: st.Node, Unanswered: unanswered}})
 	}
+	var addrs []netip.Addr
+	for _, vip := range unanswered {
+		addrs = append(addrs, vip.Addr)
+	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for _, p := range h.ports {
-		p.Silent = nil
-		for _, vip := range unanswered {
-			if p.carriesVIP(vip.Addr) {
-				p.Silent = append(p.Silent, vip.Addr)
-			}
-		}
-	}
-}
-
-// carriesVIP reports whether the VIP belongs on this interface.
-func (p *helloPort) carriesVIP(a netip.Addr) bool {
-	return slices.ContainsFunc(p.Networks, func(n netip.Prefix) bool { return n.Addr() == a })
+	h.node.SetUnanswered(addrs)
 }
 
 // findLink returns the interface on which this host can probe the target's VIP, or "" if there is
@@ -186,12 +177,12 @@ func (p *helloPort) carriesVIP(a netip.Addr) bool {
 func (h *helloRunner) findLink(target probeTarget) (link string, paired bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for _, name := range slices.Sorted(maps.Keys(h.ports)) {
-		switch p := h.ports[name]; {
-		case p.Gen == 0 || !p.carriesVIP(target.vip.Addr()):
+	for _, p := range h.node.Ports() {
+		switch name := p.Config().Link; {
+		case !p.IsEnabled() || !p.CarriesVIP(target.vip.Addr()):
 		case p.IsPaired(target.owner, h.watcher.now()):
 			return name, true
-		case link == "" && p.socket != nil: // only an Ethernet interface has a socket
+		case link == "" && p.IsOpen(): // only an Ethernet interface has a socket
 			link = name
 		}
 	}
@@ -217,7 +208,7 @@ func (w *Watcher) AnnotateStatus(st *nodestatus.Status) {
 	}
 	tags := helloTagsByNode(*st)
 	st.LANLoss = h.lossyInterfaces(tags)
-	fromHellos := h.unansweredBy(tags[st.Node])
+	fromHellos := h.unansweredBy()
 	fromReports := w.vipInbox.reporters(w.now())
 	if len(fromHellos)+len(fromReports) == 0 {
 		return
@@ -237,19 +228,9 @@ func (w *Watcher) AnnotateStatus(st *nodestatus.Status) {
 	}
 }
 
-// unansweredBy returns, for each VIP, the nodes that list it as unanswered in their hellos. self is
-// the tag of this node.
-func (h *helloRunner) unansweredBy(self hello.ShortID) map[netip.Addr][]hello.ShortID {
+// unansweredBy returns, for each VIP, the nodes that list it as unanswered in their hellos.
+func (h *helloRunner) unansweredBy() map[netip.Addr][]hello.ShortID {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	out := map[netip.Addr][]hello.ShortID{}
-	for _, p := range h.ports {
-		for addr, by := range p.UnreachableReports(h.watcher.now()) {
-			out[addr] = append(out[addr], by...)
-		}
-		for _, addr := range p.Silent {
-			out[addr] = append(out[addr], self)
-		}
-	}
-	return out
+	return h.node.UnansweredBy(h.watcher.now())
 }
