@@ -36,6 +36,7 @@ type labNode struct {
 	oldVersion      bool
 	reporting       bool
 	testFrames      int
+	frames, steps   int
 }
 
 type labSocket struct {
@@ -77,6 +78,16 @@ func (n *labNode) restart() {
 	n.pause(time.Second)
 }
 
+// setHasPeers tells the node whether other nodes are on its LANs.
+func (n *labNode) setHasPeers(hasPeers bool) {
+	config := n.node.config
+	config.Links = slices.Clone(config.Links)
+	for i := range config.Links {
+		config.Links[i].HasPeers = hasPeers
+	}
+	n.node.Configure(n.lab.now, config)
+}
+
 // pause keeps the node from running for a random time up to limit.
 func (n *labNode) pause(limit time.Duration) {
 	n.wakeAt = n.lab.now.Add(time.Duration(n.lab.rng.Int64N(int64(limit))))
@@ -85,6 +96,7 @@ func (n *labNode) pause(limit time.Duration) {
 func (s *labSocket) broadcast(h hello.Hello) {
 	const socketCapacity = 30
 	l := s.node.lab
+	s.node.frames++
 	if h.From == 0 {
 		s.node.testFrames++
 	}
@@ -107,6 +119,7 @@ func (s *labSocket) broadcast(h hello.Hello) {
 
 func (n *labNode) step() {
 	now := n.lab.now
+	n.steps++
 	for _, p := range n.node.Ports() {
 		link := p.Config().Link
 		if p.NeedsSocket(now) {
