@@ -36,6 +36,9 @@ type labNode struct {
 	oldVersion      bool
 	reporting       bool
 	testFrames      int
+	states          []hello.State      // as reported to the agent
+	returns         []election.Instant // the times of the core.LANReachableAgain events
+	hasNeighbour    bool               // a neighbour replies to pings
 	frames, steps   int
 }
 
@@ -137,6 +140,17 @@ func (n *labNode) step() {
 	for _, do := range actions {
 		if do.Frame != nil {
 			n.sockets[do.Port.Config().Link].broadcast(*do.Frame)
+		}
+		if do.Ping && n.hasNeighbour {
+			do.Port.RecordReply(now, do.Port.Config().Gen)
+		}
+		for _, ev := range do.Events {
+			switch ev := ev.(type) {
+			case core.HelloResult:
+				n.states = append(n.states, ev.State)
+			case core.LANReachableAgain:
+				n.returns = append(n.returns, now)
+			}
 		}
 	}
 	n.wakeAt = n.node.DueAt()

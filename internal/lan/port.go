@@ -31,6 +31,7 @@ type Port struct {
 
 	monitor      hello.LANMonitor
 	monitorDueAt election.Instant
+	returns      returnTracker
 
 	loss        lossMeter
 	lossDueAt   election.Instant // zero while the socket is closed
@@ -66,7 +67,7 @@ func (p *Port) configure(now election.Instant, node core.SetHelloLinks, link cor
 		p.CloseSocket()
 	}
 	if p.config.Gen != link.Gen {
-		p.monitor.Begin(now)
+		p.begin(now)
 	}
 	p.config = link
 	p.monitorDueAt = now
@@ -83,6 +84,12 @@ func (p *Port) configure(now election.Instant, node core.SetHelloLinks, link cor
 	p.burst.self = node.Self
 	p.burst.nodes = node.Nodes
 	p.burst.lease = node.Lease
+}
+
+// begin forgets what is known about the LAN, except for the flap damping state.
+func (p *Port) begin(now election.Instant) {
+	p.monitor.Begin(now)
+	p.returns.recordState(0)
 }
 
 // newPortID returns an ID that stays the same across restarts, so that the peers' measurements
@@ -127,7 +134,7 @@ func (p *Port) SocketOpened() { p.open = true }
 // OpenFailed records that no socket could be opened. It returns the event that tells the agent that
 // the LAN cannot be monitored.
 func (p *Port) OpenFailed(now election.Instant) core.HelloResult {
-	p.monitor.Begin(now)
+	p.begin(now)
 	p.monitorDueAt = now.Add(openRetryInterval)
 	return core.HelloResult{Link: p.config.Link, Gen: p.config.Gen}
 }
@@ -149,7 +156,11 @@ func (p *Port) NeedsFrames(now election.Instant) bool { return p.open && p.isDue
 
 // Receive processes a frame that arrived at the given time.
 func (p *Port) Receive(at election.Instant, frame hello.Hello) {
+	wasPaired := p.monitor.IsPaired(frame.From, at)
 	p.monitor.Receive(at, frame)
+	if !wasPaired && p.monitor.IsPaired(frame.From, at) {
+		p.returns.recordPairing()
+	}
 	p.receiveExtension(at, frame.Extension)
 	p.framesRead++
 	if p.framesRead >= minSocketCapacity {
@@ -244,6 +255,9 @@ func (p *Port) step(now election.Instant, testInterval time.Duration) Actions {
 		p.stepLoss(now, &do)
 		p.scheduleLoss(now, testInterval)
 	}
+	if p.returns.takeEvent(now) {
+		do.Events = append(do.Events, core.LANReachableAgain{Link: p.config.Link})
+	}
 	return do
 }
 
@@ -269,6 +283,7 @@ func (p *Port) stepMonitor(now election.Instant, do *Actions) {
 		do.Frame.Extension = p.loss.nextFrame(now).encode()
 	}
 	if result.News != nil {
+		p.returns.recordState(result.News.State)
 		do.Events = append(do.Events, core.HelloResult{
 			Link:        p.config.Link,
 			Gen:         p.config.Gen,

@@ -1,8 +1,12 @@
 package lan
 
 import (
+	"slices"
 	"testing"
 	"time"
+
+	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/vipctl/hello"
 )
 
 // A healthy node wakes up once per second, and then sends one hello on each interface.
@@ -34,5 +38,72 @@ func TestSocketErrorStopsTests(t *testing.T) {
 	if got := n.node.DueAt(); got != nextHello || !p.NeedsSocket(got) {
 		t.Errorf("after CloseSocket: DueAt() = %v and NeedsSocket() = %t, want the next hello at %v and true",
 			got, p.NeedsSocket(got), nextHello)
+	}
+}
+
+// isolate drops all frames to and from the node for a while.
+func (n *labNode) isolate(d time.Duration) {
+	n.lossOut = 1
+	n.lossIn = 1
+	n.lab.run(d)
+	n.lossOut = 0
+	n.lossIn = 0
+}
+
+func TestReachableAgain(t *testing.T) {
+	for _, tt := range []struct {
+		name  string
+		fault func(n, peer *labNode)
+		want  int
+	}{
+		{"healthy", func(*labNode, *labNode) {}, 0},
+		{"one lost hello", func(_, peer *labNode) {
+			peer.lossOut = 1
+			peer.lab.run(time.Second)
+			peer.lossOut = 0
+		}, 0},
+		{"a peer returns", func(_, peer *labNode) { peer.isolate(10 * time.Second) }, 1},
+		{"only a neighbour returns", func(n, _ *labNode) {
+			n.setHasPeers(true)
+			n.lossIn = 1
+			n.lab.run(10 * time.Second)
+			n.hasNeighbour = true
+		}, 1},
+	} {
+		for seed := range 20 {
+			l := newLossLab(t, seed, 3, 1)
+			n := l.nodes[0]
+			n.returns = nil
+			tt.fault(n, l.nodes[1])
+			repairedAt := l.now
+			l.run(time.Minute)
+			isLate := func(at election.Instant) bool { return at < repairedAt || at.Sub(repairedAt) > 3*time.Second }
+			if len(n.returns) != tt.want || slices.ContainsFunc(n.returns, isLate) {
+				t.Errorf("%s, seed %d: LANReachableAgain events at %v, want %d within 3s after the repair at %v",
+					tt.name, seed, n.returns, tt.want, repairedAt)
+			}
+		}
+	}
+}
+
+// The pairings with 63 peers must be merged into a few events, of which one follows the last pairing.
+func TestReachableAgainInLargeCluster(t *testing.T) {
+	for seed := range 3 {
+		l := newLossLab(t, seed, 64, 1)
+		n := l.nodes[0]
+		n.restart()
+		n.returns = nil
+		var pairedAt election.Instant
+		for range 1000 {
+			l.run(10 * time.Millisecond)
+			isUnpaired := func(peer hello.ShortID) bool { return !n.node.Port("eth0").IsPaired(peer, l.now) }
+			if slices.ContainsFunc(l.config.Nodes[1:], isUnpaired) {
+				pairedAt = l.now
+			}
+		}
+		if count := len(n.returns); count == 0 || count > 3 || n.returns[count-1] < pairedAt {
+			t.Errorf("seed %d: LANReachableAgain events after a restart at %v, want 1 to 3, the last not before %v",
+				seed, n.returns, pairedAt)
+		}
 	}
 }

@@ -78,7 +78,9 @@ func withHellos(t *testing.T, f *fakeLAN, test func(w *Watcher, reported func() 
 		post := func(ev core.Event) {
 			mu.Lock()
 			defer mu.Unlock()
-			reported = append(reported, ev.(core.HelloResult).State)
+			if result, ok := ev.(core.HelloResult); ok {
+				reported = append(reported, result.State)
+			}
 		}
 		began := time.Now()
 		w := newWatcher(f, func() fsm.Document { return fsm.Document{} }, post, slog.New(slog.DiscardHandler))

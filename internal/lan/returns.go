@@ -1,0 +1,41 @@
+package lan
+
+import (
+	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/vipctl/hello"
+)
+
+// minReturnInterval is the minimum time between two core.LANReachableAgain events of a port. It is
+// the shortest time between two hellos, so a delayed event needs no wakeup of its own.
+const minReturnInterval = hello.Interval - hello.MaxEarlySend
+
+// A returnTracker notices when a LAN, or a path on it, becomes reachable. The port's state alone does
+// not show that: a port stays reachable on a LAN that has split, as long as any host replies.
+type returnTracker struct {
+	reached    bool // the port's latest state is Reachable or HoldDown
+	pending    bool // a return has not been reported yet
+	reportedAt election.Instant
+}
+
+// recordPairing records that two-way hellos with a peer have begun, or have resumed after a gap.
+func (r *returnTracker) recordPairing() { r.pending = true }
+
+// recordState records a new state of the port.
+func (r *returnTracker) recordState(s hello.State) {
+	reached := s == hello.Reachable || s == hello.HoldDown
+	if reached && !r.reached {
+		r.pending = true
+	}
+	r.reached = reached
+}
+
+// takeEvent reports whether an event is due, and if so, considers it posted.
+func (r *returnTracker) takeEvent(now election.Instant) bool {
+	tooSoon := r.reportedAt != 0 && now.Sub(r.reportedAt) < minReturnInterval
+	if !r.pending || tooSoon {
+		return false
+	}
+	r.pending = false
+	r.reportedAt = now
+	return true
+}
