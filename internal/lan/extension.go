@@ -19,6 +19,7 @@ func (p *Port) receiveExtension(at election.Instant, extension []byte) {
 		p.burst.receiveFrame(at, f)
 	} else if f, ok := decodeLossFrame(extension); ok {
 		p.loss.receive(at, f)
+		p.checkMissedHellos(at, f)
 	}
 }
 

@@ -26,7 +26,7 @@ type LossyPath struct {
 	Out, In uint8
 }
 
-// lossyPaths returns the lossy paths of this port, or nil if there are none or other ports explain them.
+// lossyPaths returns the lossy paths of this port, or nil if other ports explain them.
 func (m *lossMeter) lossyPaths() (paths []LossyPath) {
 	if !m.blamed {
 		return nil

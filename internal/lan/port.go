@@ -18,6 +18,8 @@ const (
 	// minSocketCapacity is how many frames a hello socket holds even if the driver charges a whole
 	// 4 KiB page for each. If that many were queued, the kernel may have discarded further ones.
 	minSocketCapacity = 24
+	// minMissedHellos is how many of a peer's hellos fall into the shortest silence that is a loss.
+	minMissedHellos = int32(hello.LostAfter/hello.Interval) - 1
 	// faultMemory is how long the start of a fault is remembered. By then the periodic hellos have
 	// noticed the fault, if it affects the LAN.
 	faultMemory = 2 * hello.LostAfter
@@ -31,6 +33,8 @@ type Port struct {
 
 	monitor      hello.LANMonitor
 	monitorDueAt election.Instant
+	state        hello.State       // as last reported
+	lastSeq      map[portID]uint32 // of the peers' ports; unlike the loss meter, it outlasts any silence
 	returns      returnTracker
 
 	loss        lossMeter
@@ -89,7 +93,8 @@ func (p *Port) configure(now election.Instant, node core.SetHelloLinks, link cor
 // begin forgets what is known about the LAN, except for the flap damping state.
 func (p *Port) begin(now election.Instant) {
 	p.monitor.Begin(now)
-	p.returns.recordState(0)
+	p.state = 0
+	p.lastSeq = map[portID]uint32{}
 }
 
 // newPortID returns an ID that stays the same across restarts, so that the peers' measurements
@@ -165,6 +170,23 @@ func (p *Port) Receive(at election.Instant, frame hello.Hello) {
 	p.framesRead++
 	if p.framesRead >= minSocketCapacity {
 		p.loss.ignoreGaps()
+	}
+}
+
+// checkMissedHellos counts a silence as a loss of the LAN if a peer's sequence numbers show that the
+// peer kept sending. With a single network this is the only evidence of a flapping port: the node
+// loses its peers together with the LAN, and so does not probe.
+func (p *Port) checkMissedHellos(at election.Instant, f lossFrame) {
+	if f.node == p.loss.node || !slices.Contains(p.loss.nodes, f.node) {
+		return
+	}
+	last, known := p.lastSeq[f.port]
+	missed := int32(f.seq-last) - 1
+	if known && missed >= minMissedHellos && p.state == hello.Lost {
+		p.monitor.CountLoss(at)
+	}
+	if known || len(p.lastSeq) < maxMeteredPorts {
+		p.lastSeq[f.port] = f.seq
 	}
 }
 
@@ -283,7 +305,8 @@ func (p *Port) stepMonitor(now election.Instant, do *Actions) {
 		do.Frame.Extension = p.loss.nextFrame(now).encode()
 	}
 	if result.News != nil {
-		p.returns.recordState(result.News.State)
+		p.returns.recordStateChange(p.state, result.News.State)
+		p.state = result.News.State
 		do.Events = append(do.Events, core.HelloResult{
 			Link:        p.config.Link,
 			Gen:         p.config.Gen,

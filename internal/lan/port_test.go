@@ -107,3 +107,40 @@ func TestReachableAgainInLargeCluster(t *testing.T) {
 		}
 	}
 }
+
+func TestHoldDownAfterSilence(t *testing.T) {
+	const silence = 40 * time.Second
+	peerIsDown := func(_, peer *labNode) {
+		peer.wakeAt = peer.lab.now.Add(silence)
+		peer.lab.run(silence)
+	}
+	isolated := func(n, _ *labNode) { n.isolate(silence) }
+	for _, tt := range []struct {
+		name     string
+		hasPeers bool // during the silence
+		fault    func(n, peer *labNode)
+		want     hello.State
+	}{
+		{"the peer was paused", false, peerIsDown, hello.Reachable},
+		{"the peer restarted", false, func(n, peer *labNode) {
+			peerIsDown(n, peer)
+			peer.restart()
+		}, hello.Reachable},
+		{"probes got no reply", true, peerIsDown, hello.HoldDown},
+		{"cut off from the LAN", true, isolated, hello.HoldDown},
+		{"cut off from the LAN and the cluster", false, isolated, hello.HoldDown},
+	} {
+		for seed := range 10 {
+			l := newLossLab(t, seed, 2, 1)
+			n := l.nodes[0]
+			n.setHasPeers(tt.hasPeers)
+			tt.fault(n, l.nodes[1])
+			n.setHasPeers(true) // the cluster network shows the peer before its hellos do
+			n.step()
+			l.run(5 * time.Second)
+			if got := n.states[len(n.states)-1]; got != tt.want {
+				t.Errorf("%s, seed %d: LAN states = %v, want the last to be %v", tt.name, seed, n.states, tt.want)
+			}
+		}
+	}
+}

@@ -12,7 +12,6 @@ const minReturnInterval = hello.Interval - hello.MaxEarlySend
 // A returnTracker notices when a LAN, or a path on it, becomes reachable. The port's state alone does
 // not show that: a port stays reachable on a LAN that has split, as long as any host replies.
 type returnTracker struct {
-	reached    bool // the port's latest state is Reachable or HoldDown
 	pending    bool // a return has not been reported yet
 	reportedAt election.Instant
 }
@@ -20,14 +19,13 @@ type returnTracker struct {
 // recordPairing records that two-way hellos with a peer have begun, or have resumed after a gap.
 func (r *returnTracker) recordPairing() { r.pending = true }
 
-// recordState records a new state of the port.
-func (r *returnTracker) recordState(s hello.State) {
-	reached := s == hello.Reachable || s == hello.HoldDown
-	if reached && !r.reached {
+func (r *returnTracker) recordStateChange(from, to hello.State) {
+	if !isReached(from) && isReached(to) {
 		r.pending = true
 	}
-	r.reached = reached
 }
+
+func isReached(s hello.State) bool { return s == hello.Reachable || s == hello.HoldDown }
 
 // takeEvent reports whether an event is due, and if so, considers it posted.
 func (r *returnTracker) takeEvent(now election.Instant) bool {

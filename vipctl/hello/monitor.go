@@ -94,6 +94,8 @@ type LANMonitor struct {
 	// When frames last passed both to and from the LAN; zero if not since the call to Begin.
 	confirmedAt election.Instant
 	lostAt      election.Instant // time of the last RecordLoss; zero if none since the call to Begin
+	// Since when Asks has been set at every Step; zero if it was not set at the last one.
+	askingSince election.Instant
 	nextHello   election.Instant
 	nextProbe   election.Instant
 	// Hellos were exchanged with a peer in both directions since the last call to Begin.
@@ -207,6 +209,11 @@ func (lm *LANMonitor) hasReceivedSince(at election.Instant) bool {
 // Step advances the state machine to now and returns the actions to perform. Every hello received
 // so far must have been passed to Receive first.
 func (lm *LANMonitor) Step(now election.Instant) (actions Actions) {
+	if !lm.Asks {
+		lm.askingSince = 0
+	} else if lm.askingSince == 0 {
+		lm.askingSince = now
+	}
 	if now >= lm.nextHello.Add(-MaxEarlySend) {
 		actions.Say = lm.buildHello(now)
 		lm.nextHello = now.Add(Interval)
@@ -255,14 +262,24 @@ func (lm *LANMonitor) updateState(now election.Instant) State {
 		return Reachable
 	case !cutOff && now.Sub(max(lm.carrierSince, lm.confirmedAt, lm.peersSince)) < LostAfter:
 		return Unconfirmed
-	case lm.confirmedAt != 0 && !lm.recovering:
-		lm.recovering = true
-		if now.Sub(lm.recoveredAt) > flapResetAfter {
-			lm.lossCount = 0
-		}
-		lm.lossCount = min(lm.lossCount+1, maxHoldDownDoublings+1)
+	case cutOff || lm.Asks && now.Sub(lm.askingSince) >= LostAfter:
+		lm.CountLoss(now)
 	}
 	return Lost
+}
+
+// CountLoss makes a hold-down period follow the current loss of the LAN. Step does so by itself after
+// RecordLoss, and after probing in vain for the time LostAfter. Silence without probes does not count,
+// because the other nodes may just be down. Call CountLoss if they turn out to have been sending.
+func (lm *LANMonitor) CountLoss(now election.Instant) {
+	if lm.confirmedAt == 0 || lm.recovering {
+		return
+	}
+	lm.recovering = true
+	if now.Sub(lm.recoveredAt) > flapResetAfter {
+		lm.lossCount = 0
+	}
+	lm.lossCount = min(lm.lossCount+1, maxHoldDownDoublings+1)
 }
 
 // buildHello returns this node's hello, which lists the nodes that it has recently received from.
