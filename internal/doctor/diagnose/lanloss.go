@@ -29,13 +29,13 @@ func lanLossFindings(s nodestatus.Status) (out findingList) {
 	return out
 }
 
-// noHellosFindings notes that a node with a second network lacks the fast test of its LANs. That is no
-// warning, because such a node is no worse off than one with a single network.
+// noHellosFindings warns if this node would keep its groups after losing their LAN, because it would
+// renew its lease over the other network.
 func noHellosFindings(s nodestatus.Status) (out findingList) {
 	if s.SecondNetwork != "" && len(s.NoHellos) > 0 {
-		out.addAbout(s.Node, "no-hellos", Note, catalog["no-hellos"].advice,
-			"hello frames do not pass on %s, so node %s would notice the loss of that LAN late or not at all",
-			humanize.JoinTruncated(s.NoHellos), s.Node)
+		out.addAbout(s.Node, "no-hellos", Warning, catalog["no-hellos"].advice,
+			"node %s would keep its VIPs if it lost their LAN: hello frames do not pass on %s",
+			s.Node, humanize.JoinTruncated(s.NoHellos))
 	}
 	return out
 }

@@ -22,16 +22,16 @@ func TestLANLossIsReported(t *testing.T) {
 	}
 }
 
-func TestNoHellosIsNotedOnlyWithSecondNetwork(t *testing.T) {
+func TestNoHellosIsReportedOnlyWithSecondNetwork(t *testing.T) {
 	for network, want := range map[string]bool{"": false, "10.79.0.0/24": true} {
 		s := nodestatus.Status{Node: "n1", State: nodestatus.NodeRunning, Quorum: true}
 		s.SecondNetwork = network
 		s.NoHellos = []string{"eth0"}
-		got := slices.ContainsFunc(findingsWithNotes(s), func(f Finding) bool {
-			return f.ID == "no-hellos" && f.Grade == Note
+		got := slices.ContainsFunc(FindingsToReport(s), func(f nodestatus.ReportedFinding) bool {
+			return f.ID == "no-hellos"
 		})
 		if got != want {
-			t.Errorf("with second_network %q, the note no-hellos is present = %t, want %t", network, got, want)
+			t.Errorf("with second_network %q, no-hellos is reported = %t, want %t", network, got, want)
 		}
 	}
 }
