@@ -104,11 +104,11 @@ var networkCatalog = map[string]catalogEntry{
 	},
 	"no-hellos": {
 		cause: "`second_network` is set, and hello frames do not pass between the nodes on an interface " +
-			"that carries VIPs.",
-		impact: "an owner that is cut off from that LAN but has carrier is replaced only if the other nodes reach " +
-			"a majority of the voters there, and about a second later than with hellos",
+			"that carries VIPs. The other voters are no majority on that LAN, so the loss of a majority cannot " +
+			"show a fault either.",
+		impact: "an owner that is cut off from that LAN but has carrier keeps its lease, so its VIPs stay down",
 		advice: "allow broadcasts with EtherType 0x88B5 on that LAN, or give the groups an `icmp` health check " +
-			"of their gateway",
+			"of their gateway and accept this warning",
 		topic: "failover.md#losing-the-lan-with-a-second-network",
 	},
 	"single-path": {

@@ -40,6 +40,9 @@ type Reach struct {
 	// once that has lasted long enough to give groups away.
 	Ahead  []fsm.InstanceID
 	CutOff bool
+	// CanBeOutvoted is true if the other voters that this node has reached on the network within the
+	// last minute are a majority. Only then can a peer get ahead.
+	CanBeOutvoted bool
 	// Degraded is true while the path to some peer is down.
 	Degraded bool
 	// Recovered is true if the path to some peer has come up since the last Reach.
@@ -245,6 +248,7 @@ func (n *Networks) reach(now election.Instant, net *network) Reach {
 		Recovered:  net.recovered,
 	}
 	r.HasMajority = net.majorityAt != 0 && now.Sub(net.majorityAt) < n.maxGap()
+	r.CanBeOutvoted = n.voters.MajorityMatches(func(id fsm.InstanceID) bool { return net.contactAt[id] != 0 })
 	for id, l := range net.leads {
 		r.Ahead = append(r.Ahead, id)
 		r.CutOff = r.CutOff || l.isConfirmed()
@@ -255,5 +259,6 @@ func (n *Networks) reach(now election.Instant, net *network) Reach {
 
 // differsFrom reports whether r has news other than the passing of time.
 func (r Reach) differsFrom(last Reach) bool {
-	return r.Recovered || r.CutOff != last.CutOff || r.Degraded != last.Degraded || !slices.Equal(r.Ahead, last.Ahead)
+	sameFlags := r.CutOff == last.CutOff && r.CanBeOutvoted == last.CanBeOutvoted && r.Degraded == last.Degraded
+	return r.Recovered || !sameFlags || !slices.Equal(r.Ahead, last.Ahead)
 }

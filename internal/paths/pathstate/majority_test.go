@@ -240,6 +240,14 @@ func TestHealthyNetworksHaveNoNews(t *testing.T) {
 	})
 }
 
+func TestPairCannotBeOutvotedOnSecondNetwork(t *testing.T) {
+	m := newMesh(rand.New(rand.NewPCG(1, 1)), 3, 3, 1, TickInterval)
+	got := m.nodes[0].networks.networks
+	if !got[First].last.CanBeOutvoted || got[Second].last.CanBeOutvoted {
+		t.Errorf("Reach = %+v and %+v, want CanBeOutvoted only on the first network", got[First].last, got[Second].last)
+	}
+}
+
 // A node that is cut off again and again may be under a flood that follows the VIP.
 func TestRelapseNeedsMoreEvidence(t *testing.T) {
 	m := newMesh(rand.New(rand.NewPCG(1, 1)), 3, 3, 0, 60*time.Millisecond)

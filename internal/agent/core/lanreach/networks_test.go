@@ -192,6 +192,17 @@ func TestMajorityProvesLAN(t *testing.T) {
 	}
 }
 
+func TestNoHellosMattersOnlyWithoutMajority(t *testing.T) {
+	c := newTwoNetworkCluster(t, fileCheck, false)
+	c.Run(40 * time.Second)
+	for canBeOutvoted, want := range map[bool][]string{false: {"eth0"}, true: nil} {
+		c.Step(core.NetworksChanged{Reach: [2]pathstate.Reach{{CanBeOutvoted: canBeOutvoted}}})
+		if got := c.Core.Status(c.Now).NoHellos; !slices.Equal(got, want) {
+			t.Errorf("with CanBeOutvoted = %t, NoHellos = %q, want %q", canBeOutvoted, got, want)
+		}
+	}
+}
+
 func TestAnnouncesWhenPathReturns(t *testing.T) {
 	c := newTwoNetworkCluster(t, fileCheck, false)
 	c.Run(time.Minute) // until the announcements of the takeover have ended

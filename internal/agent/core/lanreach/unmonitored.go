@@ -41,10 +41,11 @@ func (m *Monitor) chooseSampleGroups() {
 }
 
 // Unmonitored returns the sorted interfaces on which this node would not notice being cut off,
-// because hellos do not pass between the nodes.
+// because hellos do not pass between the nodes, and the other nodes are no majority on that LAN.
 func (m *Monitor) Unmonitored(now election.Instant) (links []string) {
 	for link, p := range m.ports {
-		if p.unmonitoredSince != 0 && now.Sub(p.unmonitoredSince) >= unmonitoredAfter {
+		lacksHellos := p.unmonitoredSince != 0 && now.Sub(p.unmonitoredSince) >= unmonitoredAfter
+		if lacksHellos && !slices.ContainsFunc(m.networksOn(p), func(n *network) bool { return n.CanBeOutvoted }) {
 			links = append(links, link)
 		}
 	}
