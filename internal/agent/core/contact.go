@@ -32,6 +32,11 @@ func (s *NodeState) HasMutualContact(id fsm.InstanceID) bool {
 	return s.Contact(s.Self.ID, id) == MutualContact
 }
 
+// HasSharedWitness reports whether another node is known to be a shared witness.
+func (s *NodeState) HasSharedWitness() bool {
+	return s.AnyOtherNode(func(n fsm.Node) bool { return s.Peer(n.ID).NeverLeads })
+}
+
 // HasRecentReport reports whether a peer's PeerReport is less than a lease old. Receiving its renewals
 // is not enough: parts may be missing, or a renewal may refer to a group list that never arrived.
 func (s *NodeState) HasRecentReport(now election.Instant, id fsm.InstanceID) bool {

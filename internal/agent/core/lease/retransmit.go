@@ -208,15 +208,15 @@ func (m *Manager) planRetransmits() (due []fsm.InstanceID) {
 func (m *Manager) retransmitTime(id fsm.InstanceID, unconfirmed election.Instant) (at election.Instant) {
 	p := m.retransmit.paths[id]
 	node, isMember := m.shared.State.Nodes[id]
-	if p == nil || !isMember || node.Role == fsm.Witness && m.hasBeenStranded() {
+	if p == nil || !isMember || isWitness(node) && (m.hasBeenStranded() || m.isOffering()) {
 		return 0
 	}
 	minInterval := max(m.shared.RenewInterval/maxRetransmits, time.Millisecond)
 	interval := max(minInterval, p.replyTime/2)
 	isVoter := m.shared.VoterLog.Last.Has(id)
-	isWitness := m.wantsFewRenewals(node)
+	isPolled := m.wantsFewRenewals(node)
 	replyTimeout := 2*minInterval + p.replyTime*3/2
-	if isWitness { // it serves many clusters, and is needed only if the other voters fail
+	if isPolled { // it serves many clusters, and is needed only if the other voters fail
 		interval = max(interval, m.shared.RenewInterval/2)
 		replyTimeout = max(replyTimeout, m.shared.RenewInterval/2)
 	}
@@ -224,11 +224,11 @@ func (m *Manager) retransmitTime(id fsm.InstanceID, unconfirmed election.Instant
 		at = max(unconfirmed.Add(replyTimeout), p.lastSent.Add(interval))
 	}
 	lease := m.shared.Detector.SilenceTimeout(id)
-	if !isWitness && m.retransmit.missedBy[id] {
+	if !isPolled && m.retransmit.missedBy[id] {
 		// Half the interval lets this node respond to each extra renewal of the peer.
 		at = core.Earliest(at, p.lastSent.Add(interval/2))
 	}
-	if !isWitness && isVoter && m.shared.IsVoterOrOwner(m.shared.Self.ID) {
+	if !isPolled && isVoter && m.shared.IsVoterOrOwner(m.shared.Self.ID) {
 		overdueAt := p.meter.LastReceived().Add(lease * 3 / 8) // one and a half default renewal intervals
 		at = core.Earliest(at, max(overdueAt, p.lastSent.Add(2*interval)))
 	}

@@ -27,14 +27,14 @@ func (m *Manager) probeInterval() time.Duration { return m.shared.Lease*3/2 + pr
 // withholdsFromWitness reports whether the renewal with the given groups must not be sent to a witness.
 func (m *Manager) withholdsFromWitness(groups []election.GroupState) bool {
 	w := &m.witness
-	if !m.isStranded(groups) {
+	m.updateOffer(groups)
+	switch {
+	case !m.isStranded(groups):
 		w.strandedSince = 0
-		return false
-	}
-	if w.strandedSince == 0 {
+	case w.strandedSince == 0:
 		w.strandedSince = m.shared.Now
 	}
-	return m.hasBeenStranded() && m.shared.Since(w.lastSent) < m.probeInterval()
+	return m.isOffering() || m.hasBeenStranded() && m.shared.Since(w.lastSent) < m.probeInterval()
 }
 
 // hasBeenStranded reports whether this host has been stranded for a whole lease.
@@ -47,9 +47,7 @@ func (m *Manager) hasBeenStranded() bool {
 // the witness reaches another host.
 func (m *Manager) isStranded(groups []election.GroupState) bool {
 	s := m.shared
-	isWitness := func(n fsm.Node) bool { return n.Role == fsm.Witness }
-	isHostInContact := func(n fsm.Node) bool { return !isWitness(n) && s.HasMutualContact(n.ID) }
-	if isWitness(s.Self) || !s.AnyOtherNode(isWitness) || s.AnyOtherNode(isHostInContact) {
+	if !m.isCutFromHosts() {
 		return false
 	}
 	if !s.AnyOtherNode(func(n fsm.Node) bool { return isWitness(n) && s.Detector.IsResponsive(s.Now, n.ID) }) {
@@ -58,13 +56,25 @@ func (m *Manager) isStranded(groups []election.GroupState) bool {
 	return m.ownsOnlyUnservableGroups(groups) && m.sharedWitnessReachesAnotherHost()
 }
 
+func isWitness(n fsm.Node) bool { return n.Role == fsm.Witness }
+
+// isCutFromHosts reports whether this node is a host of a cluster with a witness, and has no mutual
+// contact with another host.
+func (m *Manager) isCutFromHosts() bool {
+	s := m.shared
+	isHostInContact := func(n fsm.Node) bool { return !isWitness(n) && s.HasMutualContact(n.ID) }
+	return !isWitness(s.Self) && s.AnyOtherNode(isWitness) && !s.AnyOtherNode(isHostInContact)
+}
+
 // ownsOnlyUnservableGroups reports whether this host is ineligible for a group that it owns, and
-// requests no lease for any other.
+// requests no lease for any other. If it does request one, see offer.go.
 func (m *Manager) ownsOnlyUnservableGroups(groups []election.GroupState) bool {
-	isUnservable := func(g election.GroupState) bool {
-		return g.Phase == election.PhaseIdle && g.Unfit != 0 && m.shared.GroupOwner(g.Group) == m.shared.Self.ID
-	}
-	return slices.ContainsFunc(groups, isUnservable) && !slices.ContainsFunc(groups, election.GroupState.RequestsLease)
+	return slices.ContainsFunc(groups, m.isUnservable) && !slices.ContainsFunc(groups, election.GroupState.RequestsLease)
+}
+
+// isUnservable reports whether this host owns the group with the state g, and is ineligible for it.
+func (m *Manager) isUnservable(g election.GroupState) bool {
+	return g.Phase == election.PhaseIdle && g.Unfit != 0 && m.shared.GroupOwner(g.Group) == m.shared.Self.ID
 }
 
 // sharedWitnessReachesAnotherHost reports whether a shared witness receives from another host. A

@@ -1,0 +1,106 @@
+package lease
+
+import (
+	"slices"
+	"time"
+
+	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/fsm"
+)
+
+// A host that is cut off from the other hosts beside a shared witness cannot give up a single group:
+// the witness relays nothing, so the other host can only find the whole host lost. A host that serves
+// some of its groups and not others therefore makes an offer. It withholds its renewals from the
+// witness for one probe interval, in which the other host takes the groups for which it is eligible.
+// The rest keep their assignments, and this host resumes them after the offer.
+//
+// No group can come back during the cut. The other host must lead and commit to take a group, and from
+// then on the witness has entries that this host lacks, and refuses to vote for it.
+//
+// An offer interrupts the groups that are served, and this host does not learn its outcome. Each group
+// therefore causes at most one offer until the hosts have been in contact again.
+
+// An offerState tracks the offers since this host last had contact with another host.
+type offerState struct {
+	dueSince election.Instant // since when there is a reason for an offer; zero if there is none
+	until    election.Instant // the end of the last offer
+	groups   map[string]bool  // the groups that have caused an offer
+}
+
+// isOffering reports whether an offer is in progress.
+func (m *Manager) isOffering() bool { return m.shared.Now < m.witness.offer.until }
+
+// updateOffer starts an offer if one is due. groups are the states in the next renewal.
+func (m *Manager) updateOffer(groups []election.GroupState) {
+	o := &m.witness.offer
+	if !m.isCutFromHosts() {
+		*o = offerState{}
+		return
+	}
+	reasons := m.groupsToOffer(groups)
+	if len(reasons) == 0 || m.isOffering() {
+		o.dueSince = 0
+		return
+	}
+	if o.dueSince == 0 {
+		o.dueSince = m.shared.Now
+	}
+	if m.shared.Since(o.dueSince) < m.offerDelay() {
+		return
+	}
+	o.until = m.shared.Now.Add(m.probeInterval())
+	if o.groups == nil {
+		o.groups = map[string]bool{}
+	}
+	for _, name := range reasons {
+		o.groups[name] = true
+	}
+}
+
+// offerDelay returns how long a reason for an offer must last. Simultaneous offers would cancel each
+// other, so the leader waits until an offer of the other host would have made that host look lost.
+func (m *Manager) offerDelay() time.Duration {
+	if m.shared.Leader.Self {
+		return 3 * m.shared.Lease
+	}
+	return m.shared.Lease
+}
+
+// groupsToOffer returns the groups of this host that another host would serve better, and that have
+// caused no offer yet. It returns none if this host requests no lease, and so has nothing to lose by
+// withholding its renewals for good; see isStranded.
+func (m *Manager) groupsToOffer(groups []election.GroupState) (names []string) {
+	if !slices.ContainsFunc(groups, election.GroupState.RequestsLease) || !m.sharedWitnessReachesAnotherHost() {
+		return nil
+	}
+	for _, g := range groups {
+		if !m.isUnservable(g) || m.witness.offer.groups[g.Group] {
+			continue
+		}
+		if m.shared.AnyOtherNode(func(n fsm.Node) bool { return m.couldTakeOver(n.ID) && m.wouldServeBetter(n.ID, g) }) {
+			names = append(names, g.Group)
+		}
+	}
+	return names
+}
+
+// couldTakeOver reports whether a host is alive, and could win the witness's vote as far as its last
+// report shows. It cannot if this host, as the leader, has committed further entries.
+func (m *Manager) couldTakeOver(id fsm.InstanceID) bool {
+	s := m.shared
+	peer := s.Peer(id)
+	lacksEntries := s.Leader.Self && peer.Applied < s.State.Index
+	return peer.Health.VoterReady && !lacksEntries && s.Detector.ReachableByMajority(s.Now, id, s.VoterLog.Last)
+}
+
+// wouldServeBetter reports whether, by its last report, a host could serve the group of which own is
+// this host's state, and has not taken that group already.
+func (m *Manager) wouldServeBetter(id fsm.InstanceID, own election.GroupState) bool {
+	report := m.shared.Peer(id).Groups[own.Group]
+	def := m.shared.Group(own.Group)
+	view := fsm.PlacementView{Nodes: map[fsm.InstanceID]fsm.NodeView{id: {Alive: true}}}
+	if def == nil || !fsm.Eligible(m.shared.State, view, def, id) || report.Checks.OtherRole || report.Epoch > own.Epoch {
+		return false
+	}
+	return report.Unfit.MayServe()
+}
