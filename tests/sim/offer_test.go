@@ -218,3 +218,20 @@ func TestOffersDoNotCancelEachOther(t *testing.T) {
 		c.wantHolders(want...)
 	})
 }
+
+// TestOfferAfterFailedHealthCheck checks that an owner that fails its health check during a cut is
+// replaced, also as the leader, whose health events must not put its log ahead of the other host's.
+func TestOfferAfterFailedHealthCheck(t *testing.T) {
+	manyRuns(t, max(6, numSeeds()/8), func(seed uint64, trace bool) *Chaos {
+		s := availabilitySetup{topology: sharedWitness, lease: availabilityLeases[seed%3], leader: int(seed % 2)}
+		return s.run(t, seed, trace, func(o *availabilityOracle) {
+			f := faultSet{cut: cutPaths([2]int{0, 1}, [2]int{1, 0})}
+			o.judge(f)
+			f.hosts[0].failingCheck = true
+			o.judge(f)
+			if o.Holder(0) != o.hosts[1] {
+				o.reportf("n2 does not hold the VIP, want it to replace n1, which fails its health check")
+			}
+		})
+	})
+}

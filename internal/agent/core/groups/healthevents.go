@@ -117,7 +117,7 @@ func (g *group) checkOutcome(name string) (failing, known bool) {
 // with the history, which it must compare with its own state after a restart.
 func (gs *Groups) canRecordHealth() bool {
 	s := gs.shared
-	if s.Stopping || s.Leader.ID.IsZero() || !s.HasQuorum() {
+	if s.Stopping || s.Leader.ID.IsZero() || !s.HasQuorum() || s.ShouldDeferHistory() {
 		return false
 	}
 	return s.State.Term >= s.Leader.Term && s.IsAlive(s.Leader.ID) && s.State.Index >= s.Peer(s.Leader.ID).Applied

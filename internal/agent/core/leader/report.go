@@ -187,6 +187,9 @@ func (c *Controller) ProposeReport() {
 	if p.inFlight || c.shared.Now < p.dueAt || c.shared.Leader.ID.IsZero() || c.shared.Stopping || p.isEmpty() {
 		return
 	}
+	if c.shared.ShouldDeferHistory() {
+		return
+	}
 	p.inFlight = true
 	c.shared.Emit(core.Propose{Command: fsm.Command{Report: &fsm.Report{
 		Opened:    reportChunk(p.Opened),

@@ -10,9 +10,9 @@ import (
 
 // A host that is cut off from the other hosts beside a shared witness cannot give up a single group:
 // the witness relays nothing, so the other host can only find the whole host lost. A host that serves
-// some of its groups and not others therefore makes an offer. It withholds its renewals from the
-// witness for one probe interval, in which the other host takes the groups for which it is eligible.
-// The rest keep their assignments, and this host resumes them after the offer.
+// only some of its groups, or fails a health check, therefore makes an offer. It withholds its renewals
+// from the witness for one probe interval, in which the other host takes the groups for which it is
+// eligible. The rest keep their assignments, and this host resumes them after the offer.
 //
 // No group can come back during the cut. The other host must lead and commit to take a group, and from
 // then on the witness has entries that this host lacks, and refuses to vote for it.
@@ -74,7 +74,7 @@ func (m *Manager) groupsToOffer(groups []election.GroupState) (names []string) {
 		return nil
 	}
 	for _, g := range groups {
-		if !m.isUnservable(g) || m.witness.offer.groups[g.Group] {
+		if m.witness.offer.groups[g.Group] || !m.isUnservable(g) && !failsHealthCheck(g) {
 			continue
 		}
 		if m.shared.AnyOtherNode(func(n fsm.Node) bool { return m.couldTakeOver(n.ID) && m.wouldServeBetter(n.ID, g) }) {
@@ -82,6 +82,13 @@ func (m *Manager) groupsToOffer(groups []election.GroupState) (names []string) {
 		}
 	}
 	return names
+}
+
+// failsHealthCheck reports whether this host serves the group with the state g despite a failure that
+// would justify a move.
+func failsHealthCheck(g election.GroupState) bool {
+	isFailing := g.Unfit == election.UnfitCheckFailed || g.Unfit == election.UnfitBackoff
+	return g.Phase == election.PhaseServing && isFailing && g.Checks.Trend != election.TrendUnsettled
 }
 
 // couldTakeOver reports whether a host is alive, and could win the witness's vote as far as its last
@@ -93,14 +100,17 @@ func (m *Manager) couldTakeOver(id fsm.InstanceID) bool {
 	return peer.Health.VoterReady && !lacksEntries && s.Detector.ReachableByMajority(s.Now, id, s.VoterLog.Last)
 }
 
-// wouldServeBetter reports whether, by its last report, a host could serve the group of which own is
-// this host's state, and has not taken that group already.
+// wouldServeBetter reports whether, by its last report, a host is a better owner for the group of which
+// own is this host's state, and has not taken that group already.
 func (m *Manager) wouldServeBetter(id fsm.InstanceID, own election.GroupState) bool {
 	report := m.shared.Peer(id).Groups[own.Group]
 	def := m.shared.Group(own.Group)
 	view := fsm.PlacementView{Nodes: map[fsm.InstanceID]fsm.NodeView{id: {Alive: true}}}
 	if def == nil || !fsm.Eligible(m.shared.State, view, def, id) || report.Checks.OtherRole || report.Epoch > own.Epoch {
 		return false
+	}
+	if own.Phase == election.PhaseServing {
+		return report.Unfit == 0 && report.Checks.Trend != election.TrendDoubtful
 	}
 	return report.Unfit.MayServe()
 }
