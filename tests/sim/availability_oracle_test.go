@@ -10,7 +10,6 @@ import (
 	"github.com/quorate/quorate/internal/cli/timing"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
-	"github.com/quorate/quorate/internal/paths/pathstate"
 	"github.com/quorate/quorate/internal/protocol/rafttiming"
 	"github.com/quorate/quorate/vipctl/hello"
 )
@@ -290,22 +289,11 @@ func (o *availabilityOracle) servers() (servers []*host) {
 		hasLeader := slices.ContainsFunc(o.hosts, func(l *host) bool {
 			return o.isWorkingPair(h, l) && (o.canWinVote(h, l) || o.canWinVote(l, h))
 		})
-		if eligible && hasLeader && !o.startedOutOfReach(h) {
+		if eligible && hasLeader {
 			servers = append(servers, h)
 		}
 	}
 	return servers
-}
-
-// startedOutOfReach reports whether h has started while cut off from the current leader, and so does
-// not know which entries of its log are committed.
-func (o *availabilityOracle) startedOutOfReach(h *host) bool {
-	l := o.leader()
-	if o.state(h).Formed() || l == nil {
-		return false
-	}
-	passesTCP := func(path pathstate.Path) bool { return l == h || o.passesTCP(path, l.i, h.i) }
-	return !o.canCall(l.i, h.i) || !slices.ContainsFunc(l.pathsTo(h), passesTCP)
 }
 
 // members returns the hosts that are not witnesses.
