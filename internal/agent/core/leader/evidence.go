@@ -109,6 +109,18 @@ func (e *evidence) objectionTo(a fsm.Assign) objection {
 	return 0
 }
 
+// hasUninformedTarget reports whether a would take a group from an owner that keeps serving, and give it
+// to a node that may share the owner's problem without having reported it. A node that returns from a
+// partition is reachable before its new report has arrived. One that has just started, and so is not
+// ready to vote, has yet to compare its LANs with those of its peers.
+func (c *Controller) hasUninformedTarget(a fsm.Assign) bool {
+	if a.Owner.IsZero() || a.Owner == c.shared.Self.ID || !a.Reason.OwnerKeepsServing() {
+		return false
+	}
+	isStarting := !c.shared.Peer(a.Owner).Health.VoterReady
+	return !c.shared.HasRecentReport(c.shared.Now, a.Owner) || a.Reason == fsm.ReasonNoLAN && isStarting
+}
+
 // isGainByWeights reports whether a move from an owner with failing weighted health checks is
 // useful: the target is healthier, or would preempt the owner anyway.
 func (e *evidence) isGainByWeights(a fsm.Assign) bool {

@@ -1,0 +1,57 @@
+package lanreach
+
+import (
+	"slices"
+
+	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/vipctl/hello"
+)
+
+// When a LAN fails for all nodes and is repaired, they notice both events at different times, and a
+// node that depends on that LAN for its renewals has no peers to compare itself with. None of that makes
+// a standby better than the owner. A standby therefore claims a LAN only with proof: it reaches the LAN,
+// and has done so for long enough that the owner would have noticed a common repair.
+
+// A proof tracks whether a port has shown that it reaches its LAN.
+type proof struct {
+	reachedSince election.Instant // zero while the LAN is not reached
+	everReached  bool
+	interrupted  bool // the LAN has been missed for another reason than the wait for the first hellos
+	// missing is true while the LAN is not reached, although another node, reachable or not, has
+	// reported it. recent is true for hello.LostAfter after the LAN has been reached.
+	missing, recent bool
+}
+
+// updateProof updates the proof of a port in the given state, and reports whether that may have changed
+// the result of isUnproven.
+func (m *Monitor) updateProof(p *port, state hello.State) (changed bool) {
+	f := &p.proof
+	switch {
+	case !isReached(state):
+		f.reachedSince = 0
+		f.interrupted = f.interrupted || f.everReached || state == hello.Lost
+	case f.reachedSince == 0:
+		f.reachedSince = m.shared.Now
+		f.everReached = true
+	}
+	hasReported := func(n fsm.Node) bool { return slices.Contains(m.shared.Peer(n.ID).SharedLANs, p.LAN) }
+	missing := !isReached(state) && m.shared.AnyOtherNode(hasReported)
+	recent := isReached(state) && m.shared.Since(f.reachedSince) < hello.LostAfter && m.shared.AnyOtherNode(hasReported)
+	changed = missing != f.missing || f.interrupted && recent != f.recent
+	f.missing = missing
+	f.recent = recent
+	return changed
+}
+
+// isUnproven reports whether a port is no reason to prefer this node to another that owns a group. A
+// port that has just come up without delay is doubted only if the owner has no LAN, so that an ordinary
+// start delays no move.
+func (m *Monitor) isUnproven(group string, p *port) bool {
+	owner := m.shared.GroupOwner(group)
+	if owner == m.shared.Self.ID || owner.IsZero() {
+		return false
+	}
+	ownerHasNoLAN := m.shared.Peer(owner).Groups[group].Unfit == election.UnfitNoLAN
+	return p.proof.missing || p.proof.recent && (p.proof.interrupted || ownerHasNoLAN)
+}
