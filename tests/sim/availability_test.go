@@ -259,6 +259,19 @@ var knownOutages = []struct {
 		},
 	},
 	{
+		name:  "standby returns to an owner whose failing report has not changed",
+		setup: availabilitySetup{topology: sharedWitness},
+		states: func() []faultSet {
+			failing := hostFaults{failingCheck: true}
+			isolated := cutPaths([2]int{0, 1}, [2]int{1, 0}, [2]int{1, 2}, [2]int{2, 1})
+			return []faultSet{
+				{hosts: [numVoters]hostFaults{0: failing, 1: {noCarrier: true}}},
+				{cut: isolated, hosts: [numVoters]hostFaults{0: failing}},
+				{hosts: [numVoters]hostFaults{0: failing}},
+			}
+		},
+	},
+	{
 		name:  "outdated report of the owner",
 		setup: availabilitySetup{topology: dedicatedWitness},
 		states: func() []faultSet {
