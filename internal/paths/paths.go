@@ -127,10 +127,11 @@ func (t *Transport) peerLocked(node netip.AddrPort) *peer {
 
 // OnRenewal records that an authenticated lease renewal has arrived from a node.
 func (t *Transport) OnRenewal(from netip.AddrPort, on pathstate.Path, r election.Renewal) {
+	arrivedAt := t.cfg.Now()
 	t.mu.Lock()
 	hasTwoPaths := t.peerLocked(from) != nil
 	if hasTwoPaths || on == pathstate.First {
-		t.networks.OnRenewal(t.cfg.Now(), r, hasTwoPaths)
+		t.networks.OnRenewal(arrivedAt, r, hasTwoPaths)
 	}
 	t.mu.Unlock()
 	t.handle(from, func(p *pathstate.Peer, now election.Instant) pathstate.Actions {
@@ -171,8 +172,9 @@ func (t *Transport) OnCarrierLost(own netip.Addr) {
 
 // Tick must be called once per pathstate.TickInterval.
 func (t *Transport) Tick(voters election.VoterSet) {
+	tickAt := t.cfg.Now()
 	t.mu.Lock()
-	t.publishLocked(t.networks.Tick(t.cfg.Now(), voters))
+	t.publishLocked(t.networks.Tick(tickAt, voters))
 	t.mu.Unlock()
 	for _, e := range t.Peers() {
 		sparse := pathstate.IsSparse(t.cfg.Renew, voters, t.cfg.Self, e.Instance)
@@ -190,8 +192,8 @@ func (t *Transport) publishLocked(news *[2]pathstate.Reach) {
 
 // handle applies an event to the state of a peer, and carries out the resulting actions.
 func (t *Transport) handle(node netip.AddrPort, event func(*pathstate.Peer, election.Instant) pathstate.Actions) {
-	t.mu.Lock()
 	now := t.cfg.Now()
+	t.mu.Lock()
 	p := t.peerLocked(node)
 	if p == nil {
 		t.mu.Unlock()
