@@ -36,8 +36,8 @@ type Reach struct {
 	// HasMajority is true if that was recently. Both are kept up to date only while Degraded is true.
 	MajorityAt  election.Instant
 	HasMajority bool
-	// Ahead lists, sorted, the peers that reach a majority while this node does not. CutOff is true
-	// once that has lasted long enough to give groups away.
+	// Ahead lists, sorted, the peers that keep reaching a majority while this node does not. CutOff is
+	// true once that justifies a move, which can take longer; see slowConfirmTime.
 	Ahead  []fsm.InstanceID
 	CutOff bool
 	// CanBeOutvoted is true if the other voters that this node has reached on the network within the
@@ -86,7 +86,9 @@ type majoritySample struct {
 	notBefore election.Instant // a lower bound on this node's clock
 }
 
-func (l lead) isConfirmed() bool { return l.latest.peerClock.Sub(l.first.peerClock) >= l.needed }
+func (l lead) length() time.Duration { return l.latest.peerClock.Sub(l.first.peerClock) }
+
+func (l lead) isConfirmed() bool { return l.length() >= l.needed }
 
 // NewNetworks returns the state of a node that renews its leases at the given interval.
 func NewNetworks(self fsm.InstanceID, renew time.Duration) *Networks {
@@ -250,7 +252,9 @@ func (n *Networks) reach(now election.Instant, net *network) Reach {
 	r.HasMajority = net.majorityAt != 0 && now.Sub(net.majorityAt) < n.maxGap()
 	r.CanBeOutvoted = n.voters.MajorityMatches(func(id fsm.InstanceID) bool { return net.contactAt[id] != 0 })
 	for id, l := range net.leads {
-		r.Ahead = append(r.Ahead, id)
+		if l.length() >= confirmTime {
+			r.Ahead = append(r.Ahead, id)
+		}
 		r.CutOff = r.CutOff || l.isConfirmed()
 	}
 	slices.SortFunc(r.Ahead, fsm.InstanceID.Compare)

@@ -248,6 +248,20 @@ func TestPairCannotBeOutvotedOnSecondNetwork(t *testing.T) {
 	}
 }
 
+// A node that can only receive counts its peer for a moment, but is not better off than that peer.
+func TestMuteNodeOfPairIsNeverAhead(t *testing.T) {
+	for seed := range uint64(20) {
+		m := newMesh(rand.New(rand.NewPCG(seed, 1)), 2, 2, 0, TickInterval)
+		m.drops = func(from, _ int) bool { return from == 0 }
+		for range 200 {
+			m.run(step)
+			if got := m.nodes[1].reach.Ahead; len(got) > 0 {
+				t.Fatalf("seed %d: Ahead of the node that receives nothing = %v, want none", seed, got)
+			}
+		}
+	}
+}
+
 // A node that is cut off again and again may be under a flood that follows the VIP.
 func TestRelapseNeedsMoreEvidence(t *testing.T) {
 	m := newMesh(rand.New(rand.NewPCG(1, 1)), 3, 3, 0, 60*time.Millisecond)
