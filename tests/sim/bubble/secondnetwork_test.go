@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/internal/cli/timing"
+	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/internal/paths/addressfile"
 	"github.com/quorate/quorate/internal/paths/pathstate"
@@ -239,4 +240,27 @@ func TestOwnerDiesWithNetwork(t *testing.T) {
 			c.fail("the network failed %v after the owner, and the failover took %v, want at most %v", lag, took, limit)
 		}
 	})
+}
+
+// TestOwnerLosesFirstNetwork puts the VIPs on the first network, and cuts their owner off from it. With a
+// shared witness, the other host's majority depends on the real witness's renewals.
+func TestOwnerLosesFirstNetwork(t *testing.T) {
+	for _, topo := range topologies {
+		t.Run(topo.name, func(t *testing.T) {
+			withTwoNetworks(t, topo, func(c *testCluster) {
+				for _, h := range c.hosts {
+					h.proc.member.Agent().Post(core.NetworksLocated{Links: [2]core.NetworkLinks{{Name: "eth0"}, {Name: "eth2"}}})
+				}
+				owner := c.owner()
+				c.onlyOn(pathstate.First, func() {
+					c.dropInbound(owner)
+					c.blockOutbound(owner)
+				})
+				c.await("a takeover", 2*time.Second, func() bool {
+					holder := c.checker.holder(vips[0])
+					return holder != nil && holder != owner.kernel
+				})
+			})
+		})
+	}
 }
