@@ -65,9 +65,10 @@ func RunExternalRouter(seed uint64, outranked fsm.OutrankedPolicy, trace bool) *
 // that can send adverts. It returns the empty string if there is none.
 func (c *Chaos) checkAdvertiserPlacement() string {
 	c.Run(manualReleaseHoldoff + time.Second)
+	advertiser := c.hosts[len(c.hosts)-1].node
+	c.awaitEndOfBackoff(advertiser.ID)
 	before := c.state(c.leader()).Assignments
 	c.Run(3 * time.Second)
-	advertiser := c.hosts[len(c.hosts)-1].node
 	st := c.state(c.leader())
 	_, member := st.Nodes[advertiser.ID]
 	for _, name := range slices.Sorted(maps.Keys(st.Assignments)) {
@@ -79,6 +80,17 @@ func (c *Chaos) checkAdvertiserPlacement() string {
 		}
 	}
 	return ""
+}
+
+// awaitEndOfBackoff runs until the leader no longer avoids a node because it has failed with a group, for
+// at most a minute. From failedOpenThreshold failures on, that outlasts manualReleaseHoldoff.
+func (c *Chaos) awaitEndOfBackoff(id fsm.InstanceID) {
+	for range 60 {
+		if len(c.leader().agent.Core().Controller.View().Nodes[id].Failed) == 0 {
+			return
+		}
+		c.Run(time.Second)
+	}
 }
 
 // manualReleaseHoldoff is how long a host stays ineligible after a manual release.
