@@ -52,9 +52,11 @@ type Reach struct {
 // Networks combines the paths to all peers into the Reach of each network. Its methods take the time
 // on this node's lease clock.
 type Networks struct {
-	self fsm.InstanceID
-	// interval is the longest time between two datagrams of a peer while a path works.
+	self  fsm.InstanceID
+	renew time.Duration
+	// interval is the longest time between two datagrams of a voter while a path works.
 	interval time.Duration
+	leases   map[fsm.InstanceID]time.Duration // as each voter last requested
 	voters   election.VoterSet
 	networks [2]network
 	// deafUntil holds the peers with two paths that receive from this node on neither.
@@ -92,7 +94,13 @@ func (l lead) isConfirmed() bool { return l.length() >= l.needed }
 
 // NewNetworks returns the state of a node that renews its leases at the given interval.
 func NewNetworks(self fsm.InstanceID, renew time.Duration) *Networks {
-	n := &Networks{self: self, interval: max(renew, TickInterval), deafUntil: map[fsm.InstanceID]election.Instant{}}
+	n := &Networks{
+		self:      self,
+		renew:     renew,
+		leases:    map[fsm.InstanceID]time.Duration{},
+		deafUntil: map[fsm.InstanceID]election.Instant{},
+	}
+	n.updateInterval()
 	for _, path := range Both {
 		n.networks[path].contactAt = map[fsm.InstanceID]election.Instant{}
 		n.networks[path].leads = map[fsm.InstanceID]lead{}
@@ -133,6 +141,7 @@ func (n *Networks) Observe(now election.Instant, id fsm.InstanceID, p *Peer, a A
 // sender last received from each voter. Nothing else shows that for a sender that receives on neither
 // path, or that has only the first network, as a shared witness does.
 func (n *Networks) OnRenewal(now election.Instant, r election.Renewal, hasTwoPaths bool) {
+	n.leases[r.From] = r.Lease
 	age := r.ContactAge(n.self)
 	isUnlisted := age < 0 && n.voters.Has(n.self)
 	switch {
@@ -149,6 +158,8 @@ func (n *Networks) OnRenewal(now election.Instant, r election.Renewal, hasTwoPat
 // or is degraded, and otherwise nil.
 func (n *Networks) Tick(now election.Instant, voters election.VoterSet) *[2]Reach {
 	n.voters = voters
+	maps.DeleteFunc(n.leases, func(id fsm.InstanceID, _ time.Duration) bool { return !voters.Has(id) })
+	n.updateInterval()
 	isOld := func(_ fsm.InstanceID, at election.Instant) bool { return now.Sub(at) > peerRetention }
 	maps.DeleteFunc(n.deafUntil, isOld)
 	for _, path := range Both {
@@ -157,6 +168,19 @@ func (n *Networks) Tick(now election.Instant, voters election.VoterSet) *[2]Reac
 		n.updateMajority(net)
 	}
 	return n.update(now, true)
+}
+
+// updateInterval allows for voters with a longer lease than this node's, as during a rolling change. They
+// fill the gaps between their renewals only for other voters; see IsSparse.
+func (n *Networks) updateInterval() {
+	const renewalsPerLease = 4 // the default
+	n.interval = max(n.renew, TickInterval)
+	if n.voters.Has(n.self) {
+		return
+	}
+	for _, lease := range n.leases {
+		n.interval = max(n.interval, lease/renewalsPerLease)
+	}
 }
 
 func (n *Networks) recordContact(net *network, id fsm.InstanceID, at election.Instant) {

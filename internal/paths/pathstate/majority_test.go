@@ -12,13 +12,14 @@ import (
 // step is the resolution of a mesh, and the delay of its datagrams.
 const step = 10 * time.Millisecond
 
-// A mesh runs the Peers and the Networks of several nodes in virtual time. The faults of the tests
-// affect only the first network.
+// A mesh runs the Peers and the Networks of several nodes in virtual time. Unless a test sets faulty,
+// its faults affect the first network.
 type mesh struct {
 	now      time.Duration
 	renew    time.Duration
 	voters   election.VoterSet
 	nodes    []*meshNode
+	faulty   Path // the network that drops affects
 	drops    func(from, to int) bool
 	inFlight []func()
 }
@@ -27,6 +28,7 @@ type meshNode struct {
 	index     int
 	id        fsm.InstanceID
 	phase     time.Duration
+	renew     time.Duration
 	peers     map[int]*Peer // only those with two paths
 	networks  *Networks
 	renewedAt map[int]time.Duration
@@ -40,6 +42,7 @@ func newMesh(r *rand.Rand, nodes, voters, singlePath int, renew time.Duration) *
 	m := &mesh{renew: renew, drops: func(int, int) bool { return false }}
 	for i := range nodes {
 		n := &meshNode{index: i, id: fsm.InstanceID{byte(i + 1)}, phase: time.Duration(r.IntN(1000)) * step}
+		n.renew = renew
 		n.peers = map[int]*Peer{}
 		n.renewedAt = map[int]time.Duration{}
 		n.networks = NewNetworks(n.id, renew)
@@ -85,11 +88,11 @@ func (m *mesh) stepNode(n *meshNode) {
 		switch p := n.peers[o.index]; {
 		case p == nil:
 		case isTick:
-			m.perform(n, o, p.Tick(now, IsSparse(m.renew, m.voters, n.id, o.id)))
+			m.perform(n, o, p.Tick(now, IsSparse(n.renew, m.voters, n.id, o.id)))
 		default:
 			m.perform(n, o, p.Expire(now))
 		}
-		if o != n && (m.now+n.phase)%m.renew == 0 {
+		if o != n && (m.now+n.phase)%n.renew == 0 {
 			m.sendRenewal(n, o)
 		}
 	}
@@ -98,6 +101,7 @@ func (m *mesh) stepNode(n *meshNode) {
 func (m *mesh) sendRenewal(from, to *meshNode) {
 	r := election.Renewal{Stamp: election.Timestamp{Boot: election.BootID(from.id), At: m.clock(from)}}
 	r.From = from.id
+	r.Lease = 4 * from.renew
 	if at, ok := from.renewedAt[to.index]; ok && m.voters.Has(to.id) {
 		r.Hears = []election.PeerContact{{Node: to.id, Ago: m.now - at}}
 	}
@@ -113,11 +117,11 @@ func (m *mesh) sendRenewal(from, to *meshNode) {
 
 // send delivers the copy on the second network first, which is the worse order for the first.
 func (m *mesh) send(from, to *meshNode, arrive func(Path)) {
-	if from.peers[to.index] != nil {
-		m.inFlight = append(m.inFlight, func() { arrive(Second) })
-	}
-	if !m.drops(from.index, to.index) {
-		m.inFlight = append(m.inFlight, func() { arrive(First) })
+	for _, path := range []Path{Second, First} {
+		exists := path == First || from.peers[to.index] != nil
+		if exists && (path != m.faulty || !m.drops(from.index, to.index)) {
+			m.inFlight = append(m.inFlight, func() { arrive(path) })
+		}
 	}
 }
 
@@ -228,6 +232,21 @@ func TestOneBrokenPathCutsNobodyOff(t *testing.T) {
 			t.Errorf("Reach = %+v, want a degraded network with a majority", got)
 		}
 	})
+}
+
+// A non-voter hears the voters only as often as they renew, while the one with a fault reports its
+// majority on the intact network at every tick.
+func TestNonvoterWithShorterLease(t *testing.T) {
+	m := newMesh(rand.New(rand.NewPCG(1, 1)), 6, 5, 0, TickInterval)
+	for _, voter := range m.nodes[:5] {
+		voter.renew = 2500 * time.Millisecond
+		voter.phase = 0
+	}
+	m.run(10 * time.Second)
+	m.faulty = Second
+	m.drops = func(from, to int) bool { return from == 0 || to == 0 }
+	m.run(30 * time.Second)
+	m.wantNoneCutOff(t, m.nodes[0])
 }
 
 func TestHealthyNetworksHaveNoNews(t *testing.T) {
