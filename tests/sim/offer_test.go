@@ -24,11 +24,16 @@ type cutPair struct {
 // forEachCutPair runs test at each lease and with either host as the leader. owners has the index
 // of the first owner of each group.
 func forEachCutPair(t *testing.T, owners []int, test func(c cutPair)) {
+	forEachEditedCutPair(t, owners, func(*fsm.Group) {}, test)
+}
+
+// forEachEditedCutPair is like forEachCutPair, but first passes the group g0 to edit.
+func forEachEditedCutPair(t *testing.T, owners []int, edit func(*fsm.Group), test func(c cutPair)) {
 	for _, lease := range availabilityLeases {
 		for leader := range 2 {
 			t.Run(fmt.Sprintf("lease %v, n%d leads", lease, leader+1), func(t *testing.T) {
 				for seed := range uint64(max(1, numSeeds()/48)) {
-					c := newCutPair(t, seed, lease, leader, owners)
+					c := newCutPair(t, seed, lease, leader, owners, edit)
 					test(c)
 					c.Close()
 				}
@@ -37,7 +42,7 @@ func forEachCutPair(t *testing.T, owners []int, test func(c cutPair)) {
 	}
 }
 
-func newCutPair(t *testing.T, seed uint64, lease time.Duration, leader int, owners []int) cutPair {
+func newCutPair(t *testing.T, seed uint64, lease time.Duration, leader int, owners []int, edit func(*fsm.Group)) cutPair {
 	env := FaultFreeEnv(numVoters)
 	env.Level = fsm.Level
 	env.Leases = []time.Duration{lease}
@@ -50,6 +55,7 @@ func newCutPair(t *testing.T, seed uint64, lease time.Duration, leader int, owne
 		g.Interface = []string{device, secondNIC}[i%2]
 		env.Document.Groups = append(env.Document.Groups, g)
 	}
+	edit(&env.Document.Groups[0])
 	c := cutPair{cluster: newCluster(t, env, seed), lease: lease}
 	c.n1, c.n2 = c.hosts[0], c.hosts[1]
 	c.hosts[2].node.Role = fsm.Witness
@@ -137,6 +143,35 @@ func TestOfferEndsOutageBesideHealthyGroup(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestGroupsThatAreTogetherSurviveCut checks that the leader does not commit the move of the healthy
+// group through the witness alone, which would keep the other host from ever leading.
+func TestGroupsThatAreTogetherSurviveCut(t *testing.T) {
+	together := func(g *fsm.Group) { g.Together = []string{"g1"} }
+	forEachEditedCutPair(t, []int{0, 0}, together, func(c cutPair) {
+		c.cut()
+		c.loseCarrier(c.n1, secondNIC)
+		c.settle()
+		c.wantHolders(c.n2, c.n2)
+	})
+}
+
+// TestOfferWithQuorumLossHold checks that an owner does not mistake its own offer for a loss of the
+// quorum, and hold on to a group that the other host takes.
+func TestOfferWithQuorumLossHold(t *testing.T) {
+	hold := func(g *fsm.Group) { g.OnQuorumLoss = fsm.QuorumLossHold }
+	forEachEditedCutPair(t, []int{0, 0}, hold, func(c cutPair) {
+		c.cut()
+		c.Run(10 * time.Second)
+		c.loseCarrier(c.n1, secondNIC)
+		for end := c.now + time.Minute; c.now < end; c.Run(lockstep) {
+			if c.n1.canAnswer(0) && c.n2.canAnswer(0) {
+				c.fail("both hosts serve the VIP of g0, want at most one")
+			}
+		}
+		c.wantHolders(c.n2, c.n2)
+	})
 }
 
 // TestOfferKeepsGroupThatOtherHostCannotServe checks that hosts with opposite faults end up serving

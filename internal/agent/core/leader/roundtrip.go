@@ -15,7 +15,9 @@ import (
 // cut by a lease. The leader therefore gives up such a group only after a new round trip to the next
 // owner. Without one, it withholds its renewals, and the other host takes over as the leader.
 
-// deferUntilContact returns moves without those that still need a round trip to the next owner.
+// deferUntilContact returns moves without those to a node to which a round trip is still needed. That
+// includes the moves of other groups, such as those that must be together, because any entry would do
+// the same harm.
 func (c *Controller) deferUntilContact(moves []fsm.Assign) []fsm.Assign {
 	needsContact := func(a fsm.Assign) bool {
 		return a.Reason == fsm.ReasonUnfit && c.shared.GroupOwner(a.Group) == c.shared.Self.ID
@@ -28,10 +30,14 @@ func (c *Controller) deferUntilContact(moves []fsm.Assign) []fsm.Assign {
 		c.contactNeededSince = c.shared.Now
 		c.shared.RenewSoon()
 	}
-	return slices.DeleteFunc(moves, func(a fsm.Assign) bool {
+	awaited := map[fsm.InstanceID]bool{}
+	for _, a := range moves {
 		p := c.shared.Peer(a.Owner)
-		return needsContact(a) && p.ReportedAt.Add(-p.SinceLastFromUs) < c.contactNeededSince
-	})
+		if needsContact(a) && p.ReportedAt.Add(-p.SinceLastFromUs) < c.contactNeededSince {
+			awaited[a.Owner] = true
+		}
+	}
+	return slices.DeleteFunc(moves, func(a fsm.Assign) bool { return awaited[a.Owner] })
 }
 
 // AwaitsContact reports whether a move may be waiting for a peer's next renewal.
