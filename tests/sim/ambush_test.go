@@ -191,7 +191,7 @@ var scripts = []script{
 		a.owner.reboot()
 		back := a.jitter(0, 3*a.lease) - a.lease
 		a.owner.clockOffset += read.Sub(a.owner.clock()) - back
-		a.owner.noCarrier = false
+		a.owner.noCarrier = [numLinks]bool{}
 		a.owner.start()
 		a.isolateAfterRestart(a.owner)
 		a.moveToSuccessor()

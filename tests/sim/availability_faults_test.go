@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/paths/pathstate"
+	"github.com/quorate/quorate/internal/agent/core"
 )
 
 // numVoters is the size of the clusters whose availability is judged. A witness is the last voter.
@@ -19,12 +19,16 @@ type faultSet struct {
 	cut   [numVoters][numVoters]bool    // indexed [from][to]
 	loss  [numVoters][numVoters]float64 // the fraction of lost datagrams, indexed [from][to]
 	hosts [numVoters]hostFaults
-	// networks holds the faults that affect only one of two networks.
-	networks [2]networkFault
+	// networks holds the faults that affect only one network or client LAN.
+	networks [numSegments]networkFault
 }
 
 // hostFaults are the faults of one host.
-type hostFaults struct{ dead, hungDisk, failingCheck, noCarrier, drained bool }
+type hostFaults struct {
+	dead, hungDisk, failingCheck, drained bool
+	noCarrier                             bool // on the interface device
+	graceful                              bool // a dead daemon was stopped instead of killed
+}
 
 // numCutPatterns is the number of ways to cut the six one-way paths between three voters.
 const numCutPatterns = 1 << (numVoters * (numVoters - 1))
@@ -113,6 +117,9 @@ func (f *faultSet) String() string {
 		addIf(h.noCarrier, "n%d has no carrier", a+1)
 		addIf(h.drained, "n%d is drained", a+1)
 	}
+	for s, n := range f.networks {
+		addIf(n != networkFault{}, "%v is %v", segment(s), n)
+	}
 	addIf(len(out) == 0, "no faults")
 	return strings.Join(out, ", ")
 }
@@ -168,14 +175,8 @@ func (f *faultSet) setLoss(i int, in, out float64) {
 // inject makes f the state of the world.
 func (c *checkedCluster) inject(f *faultSet) {
 	c.tracef("FAULTS %v", f)
-	hosts := f.hosts
-	for _, path := range pathstate.Both {
-		c.setNetworkFault(path, f.networks[path])
-		for i := range hosts {
-			if c.env.Networks.HasClients[path] && f.networks[path].unplugs(i) {
-				hosts[i].noCarrier = true
-			}
-		}
+	for s := range numSegments {
+		c.setSegmentFault(s, f.networks[s])
 	}
 	for a, h := range c.hosts {
 		for b := range c.hosts {
@@ -183,15 +184,21 @@ func (c *checkedCluster) inject(f *faultSet) {
 			c.net.streamsBlocked[a][b] = !f.passesTCP(a, b)
 			c.net.loss[a][b] = f.loss[a][b]
 		}
-		c.injectHostFaults(h, hosts[a])
+		own := f.hosts[a]
+		own.noCarrier = own.noCarrier || c.lanFault(device).unplugs(a)
+		c.injectHostFaults(h, own)
 	}
 }
 
 func (c *checkedCluster) injectHostFaults(h *host, f hostFaults) {
 	switch {
+	case f.dead && f.graceful:
+		h.post(core.Stop{})
+		h.stopping = true
 	case f.dead:
 		h.kill()
-	case !h.alive:
+	case !h.alive || h.stopping:
+		h.kill()
 		h.repairDisk() // a daemon cannot start on a hung disk, so the disk hangs again afterwards
 		h.start()
 	}
@@ -200,7 +207,7 @@ func (c *checkedCluster) injectHostFaults(h *host, f hostFaults) {
 	} else {
 		h.repairDisk()
 	}
-	if f.noCarrier != h.noCarrier {
+	if f.noCarrier == h.hasCarrier(device) {
 		h.setCarrier(!f.noCarrier)
 	}
 	h.checkFails = f.failingCheck

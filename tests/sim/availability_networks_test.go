@@ -8,13 +8,13 @@ import (
 
 // equivalentFaults translates f into the faults of a cluster with one network, which the oracle
 // judges. Two hosts have a loss-free path if one network is faultless in both directions. A host
-// whose traffic on the clients' LAN is affected counts as one without carrier.
+// with a fault between it and any client counts as one without carrier.
 func (w *World) equivalentFaults(f faultSet) faultSet {
 	const someLoss = 0.5 // the oracle only distinguishes loss from none
 	out := faultSet{cut: f.cut, loss: f.loss, hosts: f.hosts}
 	for a, from := range w.hosts {
-		for path, n := range f.networks {
-			if w.env.Networks.HasClients[path] && (n.from | n.to).Has(a) {
+		for _, link := range clientLinks {
+			if w.hasLANFault(&f, link, a) {
 				out.hosts[a].noCarrier = true
 			}
 		}
@@ -31,14 +31,16 @@ func (w *World) equivalentFaults(f faultSet) faultSet {
 	return out
 }
 
-// hasErraticLAN reports whether only some of the traffic of h, which may be nil, passes the clients' LAN.
-func (w *World) hasErraticLAN(h *host) bool {
-	for path, f := range w.net.faults {
-		if h != nil && w.env.Networks.HasClients[path] && (f.from | f.to).Has(h.i) && !f.dropsAll() {
-			return true
-		}
-	}
-	return false
+// hasLANFault reports whether f has a fault between host i and the client on an interface.
+func (w *World) hasLANFault(f *faultSet, link string, i int) bool {
+	lan := f.networks[w.env.Networks.segmentOf(link)]
+	return link == device && f.hosts[i].noCarrier || lan.affectsEitherWay(i, neighborIndex)
+}
+
+// hasErraticLAN reports whether only some of the traffic of h, which may be nil, passes a client LAN.
+func (w *World) hasErraticLAN(link string, h *host) bool {
+	f := w.lanFault(link)
+	return h != nil && f.isErratic() && f.affectsEitherWay(h.i, neighborIndex)
 }
 
 // longestDelay returns how long a slow network can hold back news from a node.
@@ -53,7 +55,7 @@ func (w *World) longestDelay() (delay time.Duration) {
 
 // faultBetween returns the fault of one network as it applies to two hosts.
 func (w *World) faultBetween(f *faultSet, path pathstate.Path, a, b *host) networkFault {
-	if w.env.Networks.HasClients[path] && (f.hosts[a.i].noCarrier || f.hosts[b.i].noCarrier) {
+	if w.env.Networks.linkOf(path) == device && (f.hosts[a.i].noCarrier || f.hosts[b.i].noCarrier) {
 		return networkFault{kind: networkUnplugged, from: allHosts, to: allHosts}
 	}
 	return f.networks[path]

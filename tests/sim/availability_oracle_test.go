@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -19,7 +20,9 @@ import (
 // terms are defined in docs/maintainers/availability.md.
 type availabilityOracle struct {
 	*checkedCluster
-	faults faultSet
+	groups [numGroups]*watchedGroup
+	// injected is the current state, and faults is its equivalent in a cluster with one network.
+	injected, faults faultSet
 	// began is when the current state began.
 	began time.Duration
 	// healthy means that the last state has settled, and has no faults but packet loss that leaves
@@ -27,6 +30,16 @@ type availabilityOracle struct {
 	healthy bool
 	// ordinary means that the current state added a single fault to a healthy one.
 	ordinary bool
+	// detectionTime is how long the nodes may need to notice the changes since the last settled state.
+	detectionTime time.Duration
+	// pairedFor is how long each host has exchanged hellos with another on each interface, since its
+	// daemon started and the interface got carrier.
+	pairedFor [numLinks][numVoters]time.Duration
+}
+
+// A watchedGroup is what the oracle has observed of one group.
+type watchedGroup struct {
+	groupSetup
 	// mayLookLikeFlood means that packet loss has hit one owner after another, or left no host that
 	// could keep the group. The leader may then delay failovers by design.
 	mayLookLikeFlood bool
@@ -35,10 +48,23 @@ type availabilityOracle struct {
 	// The latest assignment that each host has applied, and when.
 	epochs     [numVoters]uint64
 	assignedAt [numVoters]time.Duration
-	// detectionTime is how long the nodes may need to notice the changes since the last settled state.
-	detectionTime time.Duration
-	downFor       time.Duration // the length of the current outage
-	avoidableFor  time.Duration // how long a host could have served during that outage
+
+	downFor      time.Duration // the length of the current outage, as the client sees it
+	unheldFor    time.Duration // how long no host has held the VIP
+	avoidableFor time.Duration // how long the nodes could have ended the current outage
+	// noticeTime is the part of avoidableFor that the nodes may need to notice that the client does not
+	// reach the holder.
+	noticeTime time.Duration
+	downtime   downtime // since the current episode began
+}
+
+func newAvailabilityOracle(c *checkedCluster) *availabilityOracle {
+	o := &availabilityOracle{checkedCluster: c, healthy: true}
+	for i, g := range availabilityGroups {
+		o.groups[i] = &watchedGroup{groupSetup: g}
+	}
+	o.trackPairing(pairingTime)
+	return o
 }
 
 const (
@@ -61,14 +87,14 @@ const (
 	verdictInterval = 330 * time.Millisecond
 )
 
-// outageLimit returns the longest that the VIP may be down while a host could serve it.
-func (o *availabilityOracle) outageLimit() time.Duration {
+// outageLimit returns the longest that a VIP may be down while a host could serve it.
+func (o *availabilityOracle) outageLimit(g *watchedGroup) time.Duration {
 	lease := o.env.Leases[0]
 	if o.ordinary {
 		return config.WorstFailover(lease, election.GraceWithBPFFence)
 	}
 	limit := timing.CompoundFailover(lease, election.GraceWithBPFFence)
-	if o.mayLookLikeFlood {
+	if g.mayLookLikeFlood {
 		limit += maxFailoverDelay
 	}
 	return limit
@@ -85,41 +111,43 @@ func (o *availabilityOracle) pass(f faultSet, d time.Duration) {
 // judge injects f, and checks all properties while f lasts.
 func (o *availabilityOracle) judge(f faultSet) {
 	o.begin(f)
-	for settled := o.now + o.detectionTime + o.outageLimit(); o.now < settled && !o.hasFailed(); {
+	var limit time.Duration
+	for _, g := range o.groups {
+		limit = max(limit, o.outageLimit(g))
+	}
+	for settled := o.now + o.detectionTime + limit; o.now < settled && !o.hasFailed(); {
 		o.step()
 	}
 	o.detectionTime = 0
 	o.watch()
-	o.healthy = o.faults == faultSet{loss: o.faults.loss} && len(o.servers()) == len(o.members())
-	o.mayLookLikeFlood = o.mayLookLikeFlood && !o.hasMajority(o.Holder(0))
+	o.healthy = o.faults == faultSet{loss: o.faults.loss}
+	for _, g := range o.groups {
+		o.healthy = o.healthy && len(o.servers(g)) == len(o.members())
+		g.mayLookLikeFlood = g.mayLookLikeFlood && !o.hasMajority(o.Holder(g.addr))
+	}
 }
 
-// repair ends all faults, and checks that the VIP is up in time.
+// repair ends all faults, and checks that the VIPs are up in time.
 func (o *availabilityOracle) repair() {
 	o.begin(faultSet{})
-	for o.step(); o.downFor > 0 && !o.hasFailed(); {
+	isAwaited := func(g *watchedGroup) bool { return g.avoidableFor > 0 }
+	for o.step(); slices.ContainsFunc(o.groups[:], isAwaited) && !o.hasFailed(); {
 		o.step()
 	}
 }
 
 func (o *availabilityOracle) begin(injected faultSet) {
 	f := o.equivalentFaults(injected)
-	for path, n := range injected.networks {
-		if o.env.Networks.HasClients[path] && n != o.net.faults[path] {
-			o.detectionTime = max(o.detectionTime, lanDetectionTime)
-		}
+	for _, link := range clientLinks {
+		o.detectionTime = max(o.detectionTime, o.lanSettlingTime(link, &injected))
 	}
 	for i, h := range f.hosts {
 		if h.failingCheck != o.faults.hosts[i].failingCheck {
 			o.detectionTime = max(o.detectionTime, checkDetectionTime)
 		}
 		lossEnds := o.faults.hasLoss() && !o.faults.hasLossFreePath(i) && f.hasLossFreePath(i)
-		carrierReturns := o.faults.hosts[i].noCarrier && !h.noCarrier
-		if lossEnds || carrierReturns {
+		if lossEnds {
 			o.detectionTime = max(o.detectionTime, recoveryTime)
-		}
-		if losses := o.hosts[i].lanLosses(device); carrierReturns && losses > 1 && o.env.Networks.HasClients != [2]bool{} {
-			o.detectionTime = max(o.detectionTime, recoveryTime<<min(losses-1, maxRecoveryDoublings))
 		}
 		if h.hungDisk && h != o.faults.hosts[i] {
 			o.detectionTime = max(o.detectionTime, diskProbeInterval+rafttiming.DiskStall)
@@ -129,99 +157,172 @@ func (o *availabilityOracle) begin(injected faultSet) {
 	o.healthy = false
 	o.began = o.now
 	o.faults = f
-	o.avoidableFor = 0
+	o.injected = injected
+	for _, g := range o.groups {
+		g.avoidableFor = 0
+	}
 	o.inject(&injected)
+}
+
+// lanSettlingTime returns how long the nodes may react to the change that the next state makes to a
+// client LAN.
+func (o *availabilityOracle) lanSettlingTime(link string, next *faultSet) (d time.Duration) {
+	if next.networks[o.env.Networks.segmentOf(link)] != o.lanFault(link) {
+		d = lanDetectionTime
+	}
+	for _, h := range o.hosts {
+		if o.hasLANFault(&o.injected, link, h.i) && !o.hasLANFault(next, link, h.i) {
+			doublings := min(max(h.lanLosses(link)-1, 0), maxRecoveryDoublings)
+			d = max(d, recoveryTime<<doublings)
+		}
+	}
+	return d
 }
 
 func (o *availabilityOracle) hasFailed() bool { return len(o.monitor.violations) > 0 }
 
 func (o *availabilityOracle) reportf(format string, args ...any) {
-	if o.env.Networks != (NetworkLayout{}) {
-		format += "; %v; networks %v"
-		args = append(args, o.env.Networks, o.net.faults)
-	}
-	o.violatef(format+"; lease %v; faults: %v", append(args, o.env.Leases[0], &o.faults)...)
+	o.violatef("%s; lease %v; %v; faults: %v", fmt.Sprintf(format, args...), o.env.Leases[0], o.env.Networks, &o.injected)
 }
 
-// step advances the world, and checks property 1: the VIP is up whenever a host could serve it.
+func (o *availabilityOracle) reportGroupf(g *watchedGroup, format string, args ...any) {
+	lan := o.lanOf(g.link)
+	o.reportf("group %s on %s (hellos pass: %t, neighbors reply: %t): %s",
+		g.name, g.link, !lan.dropsHellos, lan.hasNeighbor, fmt.Sprintf(format, args...))
+}
+
+// step advances the world, and checks property 1.
 func (o *availabilityOracle) step() {
 	o.run(lockstep)
-	o.trackAssignments()
-	servers := o.servers()
-	o.trackFlood(servers)
-	o.downFor += lockstep
-	o.avoidableFor += lockstep
-	if o.Holder(0) != nil {
-		o.downFor = 0
+	o.trackPairing(lockstep)
+	for _, g := range o.groups {
+		o.trackAssignments(g)
+		o.trackFlood(g)
+		o.trackOutage(g)
+		o.checkOutage(g)
 	}
-	if o.downFor == 0 || len(servers) == 0 {
-		o.avoidableFor = 0
+}
+
+// trackOutage lets the client try the VIP, and updates the lengths of the outage.
+func (o *availabilityOracle) trackOutage(g *watchedGroup) {
+	g.unheldFor += lockstep
+	if o.Holder(g.addr) != nil {
+		g.unheldFor = 0
+	}
+	if o.pingVIP(g.link, g.addr) {
+		g.downFor = 0
 		return
 	}
-	if sinceFault := o.now - o.began; o.downFor == lockstep && sinceFault <= o.env.Leases[0] {
-		o.avoidableFor = sinceFault // the failover time includes the rest of the old owner's lease
+	g.downFor += lockstep
+	o.trackDowntime(g)
+}
+
+// checkOutage checks property 1: the VIP is up whenever a host could serve it.
+func (o *availabilityOracle) checkOutage(g *watchedGroup) {
+	noticeTime, isAvoidable := o.assessOutage(g)
+	if !isAvoidable {
+		g.avoidableFor = 0
+		g.noticeTime = 0
+		return
 	}
-	if limit := o.outageLimit(); o.avoidableFor > limit {
-		o.reportf("the VIP is down for more than %v, want n%d to serve it", limit, servers[0].i+1)
+	g.avoidableFor += lockstep
+	g.noticeTime = max(g.noticeTime, noticeTime)
+	if sinceFault := o.now - o.began; g.downFor == lockstep && sinceFault <= o.env.Leases[0] {
+		g.avoidableFor = sinceFault // the failover time includes the rest of the old owner's lease
+	}
+	if limit := g.noticeTime + o.outageLimit(g); g.avoidableFor > limit {
+		o.reportGroupf(g, "the VIP is down for more than %v (%s), want n%d to serve it",
+			limit, o.outageCause(g), o.servers(g)[0].i+1)
+	}
+}
+
+// outageCause describes why the client gets no reply.
+func (o *availabilityOracle) outageCause(g *watchedGroup) string {
+	switch holder := o.Holder(g.addr); {
+	case holder == nil:
+		return "no host holds it"
+	case o.cutOffHolder(g) != nil:
+		return fmt.Sprintf("n%d holds it, but is cut off from the client", holder.i+1)
+	default:
+		return fmt.Sprintf("n%d holds it, but the router has another host's MAC address", holder.i+1)
 	}
 }
 
 // trackAssignments updates assignedAt.
-func (o *availabilityOracle) trackAssignments() {
+func (o *availabilityOracle) trackAssignments(g *watchedGroup) {
 	for i, h := range o.hosts {
-		if epoch := o.state(h).Assignments["web"].Epoch; epoch != o.epochs[i] {
-			o.epochs[i] = epoch
-			o.assignedAt[i] = o.now
+		if epoch := o.state(h).Assignments[g.name].Epoch; epoch != g.epochs[i] {
+			g.epochs[i] = epoch
+			g.assignedAt[i] = o.now
 		}
 	}
 }
 
 // trackFlood updates mayLookLikeFlood.
-func (o *availabilityOracle) trackFlood(servers []*host) {
+func (o *availabilityOracle) trackFlood(g *watchedGroup) {
 	if !o.faults.hasLoss() {
 		return
 	}
-	if holder := o.Holder(0); holder != nil && !o.faults.hasLossFreePath(holder.i) {
-		o.mayLookLikeFlood = o.mayLookLikeFlood || o.lossyOwner != nil && o.lossyOwner != holder
-		o.lossyOwner = holder
+	if holder := o.Holder(g.addr); holder != nil && !o.faults.hasLossFreePath(holder.i) {
+		g.mayLookLikeFlood = g.mayLookLikeFlood || g.lossyOwner != nil && g.lossyOwner != holder
+		g.lossyOwner = holder
 	}
-	o.mayLookLikeFlood = o.mayLookLikeFlood || len(servers) == 0
+	g.mayLookLikeFlood = g.mayLookLikeFlood || len(o.servers(g)) == 0
+}
+
+// A settledGroup is the state of a group at the last step of watch.
+type settledGroup struct {
+	assignment fsm.Assignment
+	holder     *host
+	lossyTurns int
 }
 
 // watch checks a settled state for watchTime.
 func (o *availabilityOracle) watch() {
-	assignment := o.newestState().Assignments["web"]
-	lossyTurns := 0
+	var settled [numGroups]settledGroup
+	for i, g := range o.groups {
+		settled[i] = settledGroup{assignment: o.newestState().Assignments[g.name], holder: o.Holder(g.addr)}
+	}
 	for start := o.now; o.now-start < watchTime && !o.hasFailed(); {
-		holder := o.Holder(0)
 		o.step()
-		if next := o.newestState().Assignments["web"]; next.Epoch != assignment.Epoch {
-			o.checkMove(assignment, next, &lossyTurns)
-			assignment = next
-		}
-		if o.Holder(0) == nil && lossyTurns == 0 && slices.Contains(o.servers(), holder) {
-			o.reportf("the VIP went down on n%d after the cluster had settled, want it to stay up", holder.i+1)
-		}
-		if o.downFor > 0 && o.downFor%verdictInterval == 0 {
-			o.checkVerdicts()
+		for i, g := range o.groups {
+			o.checkSettled(g, &settled[i])
 		}
 	}
-	o.checkOwner()
+	for _, g := range o.groups {
+		o.checkOwner(g)
+	}
+}
+
+// checkSettled checks one step of a settled group, and updates last.
+func (o *availabilityOracle) checkSettled(g *watchedGroup, last *settledGroup) {
+	if next := o.newestState().Assignments[g.name]; next.Epoch != last.assignment.Epoch {
+		o.checkMove(g, last.assignment, next, &last.lossyTurns)
+		last.assignment = next
+	}
+	holder := o.Holder(g.addr)
+	if holder == nil && last.lossyTurns == 0 && slices.Contains(o.servers(g), last.holder) {
+		o.reportGroupf(g, "the VIP went down on n%d after the cluster had settled, want it to stay up", last.holder.i+1)
+	}
+	last.holder = holder
+	if g.downFor > 0 && g.downFor%verdictInterval == 0 {
+		o.checkVerdicts(g)
+	}
 }
 
 // checkMove checks half of property 2: a settled group stops moving. Packet loss can cost an owner its
 // lease at any time, and nobody can know that beforehand, so a host with loss may have one turn.
-func (o *availabilityOracle) checkMove(from, to fsm.Assignment, lossyTurns *int) {
-	isNoWorse := len(o.servers()) == 0 || !o.hasErraticLAN(o.hostByID(to.Owner))
-	if o.hasErraticLAN(o.hostByID(from.Owner)) && isNoWorse {
+func (o *availabilityOracle) checkMove(g *watchedGroup, from, to fsm.Assignment, lossyTurns *int) {
+	isNoWorse := len(o.servers(g)) == 0 || !o.hasErraticLAN(g.link, o.hostByID(to.Owner))
+	if o.hasErraticLAN(g.link, o.hostByID(from.Owner)) && isNoWorse {
 		return // the hellos can fail at any time, like a lease
 	}
-	if o.hasErraticLAN(o.hostByID(to.Owner)) && *lossyTurns == 0 {
+	if o.hasErraticLAN(g.link, o.hostByID(to.Owner)) && *lossyTurns == 0 {
 		*lossyTurns++
 		return
 	}
 	if o.faults.hasLoss() {
-		if len(o.servers()) == 0 {
+		if len(o.servers(g)) == 0 {
 			return
 		}
 		if !o.hasMajority(o.hostByID(to.Owner)) {
@@ -234,13 +335,13 @@ func (o *availabilityOracle) checkMove(from, to fsm.Assignment, lossyTurns *int)
 		}
 	}
 	st := o.newestState()
-	o.reportf("the group moved from %s to %s (%v) after the cluster had settled, want it to stay",
+	o.reportGroupf(g, "the group moved from %s to %s (%v) after the cluster had settled, want it to stay",
 		st.NameOf(from.Owner), st.NameOf(to.Owner), to.Reason)
 }
 
 // checkOwner checks the other half of property 2: no host that could serve is better than the owner.
-func (o *availabilityOracle) checkOwner() {
-	owner := o.Holder(0)
+func (o *availabilityOracle) checkOwner(g *watchedGroup) {
+	owner := o.Holder(g.addr)
 	if owner == nil || o.isHealthy(owner) {
 		return
 	}
@@ -248,20 +349,17 @@ func (o *availabilityOracle) checkOwner() {
 	if o.env.SharedWitness && !o.faults.isLossFree(0, 1) {
 		return
 	}
-	if i := slices.IndexFunc(o.servers(), o.isHealthy); i >= 0 {
-		o.reportf("n%d holds the VIP although it is drained or fails its check, want n%d", owner.i+1, o.servers()[i].i+1)
+	if i := slices.IndexFunc(o.servers(g), o.isHealthy); i >= 0 {
+		o.reportGroupf(g, "n%d holds the VIP although it is drained or fails its check, want n%d", owner.i+1, o.servers(g)[i].i+1)
 	}
 }
 
-// checkVerdicts checks property 3: no node claims that a VIP is up while it is down. A node learns of
-// an outage within two leases. When it learns of a planned move, it expects the VIP for one more.
-func (o *availabilityOracle) checkVerdicts() {
-	if o.now-o.monitor.servedUntil <= 2*o.env.Leases[0]+o.longestDelay() {
-		return
-	}
+// checkVerdicts checks property 3: no node claims that a VIP is up while it is down. A node that
+// learns of a planned move expects the VIP for one lease.
+func (o *availabilityOracle) checkVerdicts(g *watchedGroup) {
 	for _, h := range o.hosts {
-		justMoved := o.now-o.assignedAt[h.i] <= o.env.Leases[0]
-		if !h.isRunning() || h.isSharedWitness() || justMoved {
+		justMoved := o.now-g.assignedAt[h.i] <= o.env.Leases[0]
+		if !h.isRunning() || h.isSharedWitness() || justMoved || !o.canKnowOfOutage(g, h) {
 			continue
 		}
 		found := diagnose.Findings(h.agent.Core().Status(h.clock()))
@@ -269,8 +367,8 @@ func (o *availabilityOracle) checkVerdicts() {
 			return strings.Contains(f.Message, "cannot tell whether")
 		})
 		if verdict := diagnose.WorstGrade(found); verdict < diagnose.Outage && !admitsDoubt {
-			o.reportf("n%d's verdict is %v while the VIP is down, want an outage or a finding that it cannot tell: %+v",
-				h.i+1, verdict, found)
+			o.reportGroupf(g, "n%d's verdict is %v while the VIP is down (%s), want an outage or a finding that it cannot tell: %+v",
+				h.i+1, verdict, o.outageCause(g), found)
 		}
 	}
 }
@@ -280,12 +378,12 @@ func (o *availabilityOracle) isHealthy(h *host) bool {
 	return !o.faults.hosts[h.i].failingCheck && !o.newestState().Drained[h.node.ID]
 }
 
-// servers returns the hosts that could serve the VIP: eligible members that have a loss-free majority,
-// and can win an election or receive the log from a voter that can. A failing health check only makes
-// a host the last resort.
-func (o *availabilityOracle) servers() (servers []*host) {
+// servers returns the hosts that could serve the VIP: eligible members that reach the client, have a
+// loss-free majority, and can win an election or receive the log from a voter that can. A failing
+// health check only makes a host the last resort.
+func (o *availabilityOracle) servers(g *watchedGroup) (servers []*host) {
 	for _, h := range o.members() {
-		eligible := !o.faults.hosts[h.i].noCarrier && !o.newestState().Drained[h.node.ID]
+		eligible := !o.hasLANFault(&o.injected, g.link, h.i) && !o.newestState().Drained[h.node.ID]
 		hasLeader := slices.ContainsFunc(o.hosts, func(l *host) bool {
 			return o.isWorkingPair(h, l) && (o.canWinVote(h, l) || o.canWinVote(l, h))
 		})

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -34,15 +35,43 @@ func (t topology) members() int {
 	return 2
 }
 
-// An availabilitySetup describes a healthy cluster with the group web.
+// An availabilitySetup describes a healthy cluster with availabilityGroups.
 type availabilitySetup struct {
 	topology      topology
 	lease         time.Duration
 	leader, owner int
+	// spread puts the last group on the host after the owner of the others.
+	spread bool
 	// priority, if not nil, selects placement by priority.
 	priority map[string]uint8
 	preempt  bool
 	networks NetworkLayout
+	lans     [numLinks]lanSetup
+}
+
+// A lanSetup holds the lasting peculiarities of a client LAN.
+type lanSetup struct {
+	dropsHellos bool
+	dropsProbes bool // no neighbor replies
+}
+
+// A groupSetup is a group with one VIP.
+type groupSetup struct {
+	name, link string
+	addr       int // an index into Addresses
+}
+
+// availabilityGroups has an IPv4 group on each interface, and an IPv6 group on the first.
+var availabilityGroups = [...]groupSetup{{"web", device, 0}, {"db", secondNIC, 1}, {"dns", device, 2}}
+
+const numGroups = len(availabilityGroups)
+
+// firstOwner returns the index of the host that owns group i before any fault.
+func (s availabilitySetup) firstOwner(i int) int {
+	if s.spread && i == numGroups-1 {
+		return (s.owner + 1) % s.topology.members()
+	}
+	return s.owner
 }
 
 func (s availabilitySetup) env() Env {
@@ -55,13 +84,18 @@ func (s availabilitySetup) env() Env {
 	env.Document.Checks = []fsm.Check{
 		{Name: serviceCheck, TCP: "127.0.0.1:80", Interval: time.Second, Timeout: 500 * time.Millisecond, Rise: 2, Fall: 3},
 	}
-	g := &env.Document.Groups[0]
-	g.Checks = []string{serviceCheck}
-	g.VRRP = fsm.VRRP{}
-	if s.priority != nil {
-		g.Placement = fsm.PlacementPriority
-		g.Priority = s.priority
-		g.Preempt.Yes = s.preempt
+	env.Document.Groups = nil
+	for _, setup := range availabilityGroups {
+		g := makeGroup(setup.name, 0, setup.addr)
+		g.Interface = setup.link
+		g.Checks = []string{serviceCheck}
+		g.VRRP = fsm.VRRP{}
+		if s.priority != nil {
+			g.Placement = fsm.PlacementPriority
+			g.Priority = s.priority
+			g.Preempt.Yes = s.preempt
+		}
+		env.Document.Groups = append(env.Document.Groups, g)
 	}
 	return env
 }
@@ -81,20 +115,27 @@ func (s availabilitySetup) run(t *testing.T, seed uint64, trace bool, scenario f
 		c.monitor.tracing = trace
 		c.monitor.brief = true
 		c.tracef("%v; lease %v; priorities %v; preempt %v", s.topology, s.lease, s.priority, s.preempt)
-		c.lan.hasNeighbor = s.networks != NetworkLayout{}
+		c.tracef("%v; LANs %+v", s.networks, s.lans)
+		for i, link := range clientLinks {
+			c.lanOf(link).dropsHellos = s.lans[i].dropsHellos
+			c.lanOf(link).hasNeighbor = !s.lans[i].dropsProbes
+		}
 		c.startCheckers()
 		c.run(time.Second + 3*s.lease)
 		c.campaign(s.leader, raftmodel.Forced)
 		c.run(s.lease)
 		if !s.preempt { // a group that was moved by hand is not preempted
-			c.move("web", c.hosts[s.owner])
+			for i, g := range availabilityGroups {
+				c.move(g.name, c.hosts[s.firstOwner(i)])
+			}
 		}
 		c.run(time.Second + 2*s.lease + c.randomDuration(time.Second))
-		if c.Holder(0) == nil || c.leader() != c.hosts[s.leader] {
-			c.violatef("before any fault, the VIP is down or n%d is not the leader", s.leader+1)
+		isDown := func(g groupSetup) bool { return !c.pingVIP(g.link, g.addr) }
+		if slices.ContainsFunc(availabilityGroups[:], isDown) || c.leader() != c.hosts[s.leader] {
+			c.violatef("before any fault, a VIP is down or n%d is not the leader", s.leader+1)
 			return
 		}
-		scenario(&availabilityOracle{checkedCluster: c, healthy: true})
+		scenario(newAvailabilityOracle(c))
 	})
 	return result
 }
@@ -132,6 +173,7 @@ func TestAvailabilityUnderMixedFaults(t *testing.T) {
 	manyRuns(t, (numSeeds()+1)/2, func(seed uint64, trace bool) *Chaos {
 		r := rand.New(rand.NewPCG(seed, 11))
 		s := randomSetup(r)
+		s.spread = seed%2 == 1
 		return s.run(t, seed, trace, func(o *availabilityOracle) {
 			var f faultSet
 			for range 2 {

@@ -36,7 +36,8 @@ func (w *World) passesTCP(path pathstate.Path, a, b int) bool {
 // useConnection reports whether a request from one host to another, and its reply, get past the
 // faults of the individual networks. It dials if there is no connection.
 func (w *World) useConnection(from, to *host) bool {
-	if from == to || w.env.Networks == (NetworkLayout{}) {
+	isPlain := w.env.Networks == NetworkLayout{} && w.net.faults[firstNetwork] == networkFault{}
+	if from == to || isPlain {
 		return true
 	}
 	c := from.paths.conns[to.i]

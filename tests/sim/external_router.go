@@ -112,7 +112,7 @@ func (c *Chaos) tickExternalRouter() {
 	}
 	if c.externalPriority != 0 {
 		for _, h := range c.hosts {
-			if h.isRunning() && !h.noCarrier && !c.chance(0.1) {
+			if h.isRunning() && h.hasCarrier(device) && !c.chance(0.1) {
 				h.receiveExternalAdvert(c.externalPriority)
 			}
 		}
@@ -182,11 +182,11 @@ func (e *Env) deliversAdverts() bool { return e.DeliverAdverts || e.ExternalRout
 
 // broadcastAdvert delivers an advert from this host to the other hosts.
 func (p *process) broadcastAdvert(v fsm.VRRP, from netip.Addr, a vrrpcompat.Advert) {
-	if !p.w.env.deliversAdverts() || p.noCarrier {
+	if !p.w.env.deliversAdverts() || !p.hasCarrier(device) {
 		return
 	}
 	for _, o := range p.w.hosts {
-		if o == p.host || !o.isRunning() || o.noCarrier {
+		if o == p.host || !o.isRunning() || !o.hasCarrier(device) {
 			continue
 		}
 		for _, group := range slices.Sorted(maps.Keys(o.vrrp.virtuals)) {

@@ -20,7 +20,7 @@ func TestCommonLANRepairMovesNothing(t *testing.T) {
 		env.Leases = []time.Duration{lease}
 		env.ExactElections = true
 		env.Document.Groups[0].VRRP = fsm.VRRP{}
-		env.Networks = NetworkLayout{Second: raftmodel.NewSet(0, 1), HasClients: [2]bool{pathstate.First: true}}
+		env.Networks = NetworkLayout{Second: raftmodel.NewSet(0, 1), Links: [2]string{pathstate.First: device}}
 		c := &Chaos{World: New(env, seed), lease: lease}
 		defer c.Close()
 		c.lan.hasNeighbor = true

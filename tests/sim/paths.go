@@ -56,14 +56,6 @@ func (p *process) startPaths() {
 	})
 }
 
-// linkOf returns the interface that carries both a network and VIPs, or "" if the network has no clients.
-func (l NetworkLayout) linkOf(path pathstate.Path) string {
-	if l.HasClients[path] {
-		return device
-	}
-	return ""
-}
-
 // postReach passes news about the networks, which may be nil, to the agent.
 func (p *process) postReach(news *[2]pathstate.Reach) {
 	if news != nil {

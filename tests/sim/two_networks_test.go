@@ -24,6 +24,7 @@ func TestTwoNetworksAvailability(t *testing.T) {
 	manyRuns(t, twoNetworkRuns(), func(seed uint64, trace bool) *Chaos {
 		r := rand.New(rand.NewPCG(seed, 13))
 		s := randomSetup(r)
+		s.spread = seed%2 == 1
 		s.networks = randomLayout(r, numVoters)
 		var f faultSet
 		change := func() {
@@ -56,7 +57,7 @@ type redundantCluster struct {
 
 // runRedundant forms a random redundantCluster, and passes it to scenario. It has three or five
 // voters, of which the last may be a witness or lack the second network.
-func runRedundant(seed uint64, trace bool, hasClients [2]bool, scenario func(redundantCluster)) *Chaos {
+func runRedundant(seed uint64, trace bool, links [2]string, scenario func(redundantCluster)) *Chaos {
 	r := rand.New(rand.NewPCG(seed, 14))
 	lease := availabilityLeases[r.IntN(len(availabilityLeases))]
 	kind := topology(r.IntN(int(numTopologies)))
@@ -70,7 +71,7 @@ func runRedundant(seed uint64, trace bool, hasClients [2]bool, scenario func(red
 	env.ExactElections = true
 	env.SharedWitness = kind == sharedWitness
 	env.Document.Groups[0].VRRP = fsm.VRRP{}
-	env.Networks = NetworkLayout{Second: allHosts, HasClients: hasClients}
+	env.Networks = NetworkLayout{Second: allHosts, Links: links}
 	if r.IntN(4) == 0 {
 		env.Networks.Second = 1<<last - 1
 	}
@@ -178,12 +179,12 @@ func (c redundantCluster) wantReplaced(limit time.Duration, fault func(owner *ho
 // dies, and must be replaced as fast as in a healthy cluster.
 func TestTwoNetworksRedundancy(t *testing.T) {
 	manyRuns(t, twoNetworkRuns(), func(seed uint64, trace bool) *Chaos {
-		hasClients := [2]bool{seed%4 == 0, seed%4 == 1}
-		return runRedundant(seed, trace, hasClients, func(c redundantCluster) {
+		links := [4][2]string{{device, ""}, {"", device}}[seed%4]
+		return runRedundant(seed, trace, links, func(c redundantCluster) {
 			var path pathstate.Path
 			for range 3 {
 				path = pathstate.Both[c.r.IntN(2)]
-				if hasClients[path] {
+				if links[path] != "" {
 					path = path.Other()
 				}
 				c.wantUnnoticed(path, randomNetworkFault(c.r, len(c.hosts), c.lease), 2*time.Second+2*c.lease)
@@ -211,9 +212,9 @@ const pulledCableLimit = 50 * time.Millisecond
 func TestTwoNetworksClientLAN(t *testing.T) {
 	manyRuns(t, twoNetworkRuns(), func(seed uint64, trace bool) *Chaos {
 		lan := pathstate.Both[seed%2]
-		var hasClients [2]bool
-		hasClients[lan] = true
-		return runRedundant(seed, trace, hasClients, func(c redundantCluster) {
+		var links [2]string
+		links[lan] = device
+		return runRedundant(seed, trace, links, func(c redundantCluster) {
 			owner := raftmodel.NewSet(c.Holder(0).i)
 			f := networkFault{kind: networkDown, from: owner, to: owner}
 			limit := config.WorstFailover(c.lease, election.GraceWithBPFFence)

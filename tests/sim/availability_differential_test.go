@@ -1,0 +1,168 @@
+package sim
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/quorate/quorate/internal/paths/pathstate"
+)
+
+// This file checks the differential property: for the same faults, a cluster with a second network is
+// never down longer than the same cluster without it.
+
+// secondNetworkMargin is how much longer a group may be down with a second network than without.
+const secondNetworkMargin = 3 * time.Second
+
+// An episode is one set of faults, which may include their repair. It begins in a settled state.
+type episode []phase
+
+// A phase is a state of the world, and how long it lasts.
+type phase struct {
+	faults   faultSet
+	duration time.Duration // or one of the following
+}
+
+const (
+	// untilJudged lets the state settle, and checks all properties.
+	untilJudged time.Duration = -1 - iota
+	// untilUp ends the last phase of a run when the VIPs are up. The phase must have no faults.
+	untilUp
+)
+
+// A downtime is how long the client got no reply from a VIP.
+type downtime struct {
+	total  time.Duration
+	exempt time.Duration // the part of total that the differential property does not count
+	// inevitable is the part of total in which the client reached no host, with any number of networks.
+	inevitable time.Duration
+}
+
+// A groupResult records how a group got through an episode.
+type groupResult struct {
+	downtime
+	// The indexes of the leader and the holder when the episode began, or -1 if there was none.
+	leader, holder int
+}
+
+// exceedsMargin reports whether the group was down for so long that one network could do better.
+func (r groupResult) exceedsMargin() bool { return r.total-r.exempt-r.inevitable > secondNetworkMargin }
+
+// An episodeResult records how a cluster got through an episode.
+type episodeResult struct {
+	played episode // with the real durations
+	groups [numGroups]groupResult
+}
+
+func (r episodeResult) exceedsMargin() bool {
+	return slices.ContainsFunc(r.groups[:], groupResult.exceedsMargin)
+}
+
+// play applies the oracle to an episode.
+func (o *availabilityOracle) play(e episode) (result episodeResult) {
+	for i, g := range o.groups {
+		result.groups[i].leader = slices.Index(o.hosts, o.leader())
+		result.groups[i].holder = slices.Index(o.hosts, o.Holder(g.addr))
+		g.downtime = downtime{}
+	}
+	for _, p := range e {
+		began := o.now
+		switch p.duration {
+		case untilJudged:
+			o.judge(p.faults)
+		case untilUp:
+			o.repair()
+		default:
+			o.pass(p.faults, p.duration)
+		}
+		result.played = append(result.played, phase{p.faults, o.now - began})
+	}
+	for i, g := range o.groups {
+		result.groups[i].downtime = g.downtime
+	}
+	return result
+}
+
+// trackDowntime counts a step in which the VIP is down.
+func (o *availabilityOracle) trackDowntime(g *watchedGroup) {
+	g.downtime.total += lockstep
+	reachesClient := func(h *host) bool { return o.reachesRouter(g.link, ipLayer, h) }
+	switch {
+	case !slices.ContainsFunc(o.members(), reachesClient):
+		g.downtime.inevitable += lockstep
+	case o.isExempt(g):
+		g.downtime.exempt += lockstep
+	}
+}
+
+// isExempt reports whether the differential property ignores the current outage.
+func (o *availabilityOracle) isExempt(g *watchedGroup) bool {
+	holder := o.Holder(g.addr)
+	if holder == nil {
+		return false
+	}
+	isFirstNetwork := o.env.Networks.segmentOf(g.link) == firstNetwork
+	if o.cutOffHolder(g) == nil {
+		// Whether an announcement happens to follow an unnoticed repair is a matter of chance.
+		return !isFirstNetwork && !o.canNoticeRepair(g.link, holder)
+	}
+	// With one network this holder loses its lease, which ends an outage on another LAN by accident.
+	if !isFirstNetwork && !o.hasMajorityOn(pathstate.First, holder) {
+		return true
+	}
+	// If only the neighbors on the wrong side of a split reply, any cluster moves the group there. The
+	// burst test merely does that sooner.
+	isMisled := o.hasLocalNeighbor(g.link, holder.i) && !o.lanOf(g.link).hasNeighbor
+	if isMisled && !o.anyMajorityShowsCutOff(g.link, holder) {
+		return true
+	}
+	// A health check of the gateway is how an operator tells the nodes where the clients are.
+	return !o.failsCheck(holder) && !slices.ContainsFunc(o.servers(g), o.isHealthy)
+}
+
+// runAndCompare applies the oracle to the episodes, and checks the differential property. It also
+// returns the groups with an outage that it could not compare, because the two clusters began the
+// episode with different owners or leaders.
+func (s availabilitySetup) runAndCompare(t *testing.T, seed uint64, trace bool, episodes []episode) (*Chaos, []string) {
+	var with []episodeResult
+	c := s.run(t, seed, trace, func(o *availabilityOracle) {
+		for _, e := range episodes {
+			with = append(with, o.play(e))
+		}
+	})
+	for len(with) > 0 && !with[len(with)-1].exceedsMargin() {
+		with = with[:len(with)-1] // the property holds whatever one network does
+	}
+	if c.Failure() != "" || len(with) == 0 {
+		return c, nil
+	}
+
+	layout := s.networks
+	s.networks.Second = 0
+	var skipped []string
+	twin := s.run(t, seed, trace, func(o *availabilityOracle) {
+		for _, two := range with {
+			one := o.play(two.played)
+			skipped = append(skipped, o.compare(layout, one, two)...)
+		}
+	})
+	twin.monitor.trace = slices.Concat(c.Trace(), []string{"THE SAME CLUSTER WITHOUT THE SECOND NETWORK"}, twin.Trace())
+	return twin, skipped
+}
+
+// compare checks the differential property for an episode, with one network and with the given two. It
+// returns the groups that it had to skip.
+func (o *availabilityOracle) compare(layout NetworkLayout, one, two episodeResult) (skipped []string) {
+	for i, g := range o.groups {
+		without, with := one.groups[i], two.groups[i]
+		switch got := with.total - with.exempt; {
+		case !with.exceedsMargin() || o.hasFailed():
+		case with.leader != without.leader || with.holder != without.holder:
+			skipped = append(skipped, g.name)
+		case got > without.total+secondNetworkMargin:
+			o.reportGroupf(g, "down for %v with %v after [%v], want at most %v more than the %v with one network",
+				got, layout, &two.played[0].faults, secondNetworkMargin, without.total)
+		}
+	}
+	return skipped
+}
