@@ -40,6 +40,7 @@ var nodeStateWriters = map[string]string{
 	"FenceAttachErr": "groups", "SupersededErr": "groups", "CoalescingNICs": "groups",
 
 	"SharedLANs": "lanreach", "RouteRetention": "lanreach", "PollWitness": "lanreach",
+	"IsCutOffFromFirst": "lanreach",
 }
 
 // mutatingMethods lists, by field of core.NodeState, the methods that change the object in that

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -200,6 +201,24 @@ func knownClientOutages() []clientOutage {
 			name:     "switch reboots and blocks its ports",
 			episodes: []episode{portRestart(faultSet{}, firstNetwork, []int{1, 2, 0}, allHosts, 30*time.Second)},
 		},
+		{
+			name: "dead port of a leader whose successor has one network",
+			setup: availabilitySetup{
+				topology: dedicatedWitness,
+				lease:    3 * time.Second,
+				networks: NetworkLayout{Second: raftmodel.NewSet(0, 2), Links: [2]string{device}},
+			},
+			episodes: lasting(deadPort),
+		},
+		{
+			name: "dead port while the leader has one network",
+			setup: availabilitySetup{
+				leader:   1,
+				lease:    3 * time.Second,
+				networks: NetworkLayout{Second: raftmodel.NewSet(0, 2), Links: [2]string{device}},
+			},
+			episodes: lasting(deadPort),
+		},
 	}
 }
 
@@ -210,7 +229,7 @@ func TestKnownClientOutages(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			manyRuns(t, tier.Size(1, 4), func(seed uint64, trace bool) *Chaos {
 				s := tt.setup
-				s.lease = availabilityLeases[(seed+1)%2]
+				s.lease = cmp.Or(s.lease, availabilityLeases[(seed+1)%2])
 				if s.networks == (NetworkLayout{}) {
 					s.networks = NetworkLayout{Second: allHosts, Links: [2]string{device}}
 				}

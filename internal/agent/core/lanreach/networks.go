@@ -57,6 +57,7 @@ func (m *Monitor) onNetworksChanged(ev core.NetworksChanged) {
 		m.shared.RenewSoon()
 	}
 	m.shared.PollWitness = needsWitness
+	m.shared.IsCutOffFromFirst = m.networks[pathstate.First].CutOff
 	m.evaluate()
 	if changed {
 		m.Groups.OnEligibilityChanged()
