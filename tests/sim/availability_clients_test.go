@@ -219,6 +219,14 @@ func knownClientOutages() []clientOutage {
 			},
 			episodes: lasting(deadPort),
 		},
+		{
+			name:  "owner by a manual move restarts with a dead port",
+			setup: availabilitySetup{owner: 1, lease: 3 * time.Second, networks: NetworkLayout{Second: allHosts}},
+			episodes: []episode{{
+				{faultSet{hosts: [numVoters]hostFaults{1: {dead: true}}}, lockstep},
+				{faultSet{networks: [numSegments]networkFault{firstSeparateLAN: {kind: networkDown, from: n2, to: n2}}}, untilJudged},
+			}},
+		},
 	}
 }
 
