@@ -99,7 +99,9 @@ func (o *availabilityOracle) trackDowntime(g *watchedGroup) {
 func (o *availabilityOracle) isExempt(g *watchedGroup) bool {
 	holder := o.Holder(g.addr)
 	if holder == nil {
-		return false
+		// A drained host keeps a group only if the leader knows in time that no other host can take it.
+		isDrained := func(h *host) bool { return o.faults.hosts[h.i].drained }
+		return len(o.servers(g)) == 0 && slices.ContainsFunc(o.members(), isDrained)
 	}
 	isFirstNetwork := o.env.Networks.segmentOf(g.link) == firstNetwork
 	if o.cutOffHolder(g) == nil {

@@ -58,7 +58,9 @@ func (o *availabilityOracle) canKnowOfOutage(g *watchedGroup, h *host) bool {
 		return false
 	}
 	holderKnows := o.anyMajorityShowsCutOff(g.link, holder) || o.hellosShowCutOff(g.link, holder)
-	return holderKnows && (h == holder || o.faults.isLossFree(h.i, holder.i))
+	// A node reports one reason for each group, and a failing health check takes precedence.
+	isReported := !o.failsCheck(holder) && o.faults.isLossFree(h.i, holder.i)
+	return holderKnows && (h == holder || isReported)
 }
 
 // cutOffHolder returns the host that holds the VIP if no packets pass between it and the client.
