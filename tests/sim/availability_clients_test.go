@@ -220,6 +220,14 @@ func knownClientOutages() []clientOutage {
 			episodes: lasting(deadPort),
 		},
 		{
+			name: "dead port while a health check fails everywhere, and the standby has one network",
+			setup: availabilitySetup{
+				topology: dedicatedWitness,
+				networks: NetworkLayout{Second: raftmodel.NewSet(0, 2), Links: [2]string{device}},
+			},
+			episodes: lasting(allFailing, faultSet{hosts: allFailing.hosts, networks: deadPort.networks}),
+		},
+		{
 			name:  "owner by a manual move restarts with a dead port",
 			setup: availabilitySetup{owner: 1, lease: 3 * time.Second, networks: NetworkLayout{Second: allHosts}},
 			episodes: []episode{{

@@ -160,6 +160,8 @@ func (m *Monitor) standingOf(g *fsm.Group, healthy bool) (worst standing, link s
 func (m *Monitor) standingOn(n *network, g *fsm.Group, healthy bool) standing {
 	isOwner := m.shared.GroupOwner(g.Name) == m.shared.Self.ID
 	hasHealthyPeer, hasFailingPeer := m.replacements(n, g)
+	// A host of unknown health counts, as with one network, unless a ping shows that the clients are here.
+	hasUnknownPeer := m.hasUnreachableReplacement(n, g) && !(healthy && m.pingsHost(g))
 	switch {
 	case isOwner && !n.CutOff:
 		return connected
@@ -168,7 +170,7 @@ func (m *Monitor) standingOn(n *network, g *fsm.Group, healthy bool) standing {
 			return heldDown
 		}
 		return connected
-	case hasHealthyPeer || hasFailingPeer && !healthy:
+	case hasHealthyPeer || hasUnknownPeer || hasFailingPeer && !healthy:
 		if n.CutOff {
 			return cutOff
 		}
@@ -203,6 +205,21 @@ func (m *Monitor) replacements(n *network, g *fsm.Group) (healthy, failing bool)
 		}
 	}
 	return healthy, failing
+}
+
+// hasUnreachableReplacement reports whether a peer that is ahead on a network receives from a host that
+// might hold a group, and from which this node receives nothing, for example because that host has only
+// the network that this node has lost. Such a host can never be ahead itself.
+func (m *Monitor) hasUnreachableReplacement(n *network, g *fsm.Group) bool {
+	if len(n.Ahead) == 0 {
+		return false
+	}
+	return m.shared.AnyOtherNode(func(host fsm.Node) bool {
+		view := fsm.PlacementView{Nodes: map[fsm.InstanceID]fsm.NodeView{host.ID: {Alive: true}}}
+		receivesFromHost := func(id fsm.InstanceID) bool { return m.shared.Contact(id, host.ID) != core.NoContact }
+		return !m.shared.ReceivesFrom(host.ID) && slices.ContainsFunc(n.Ahead, receivesFromHost) &&
+			fsm.Eligible(m.shared.State, view, g, host.ID)
+	})
 }
 
 // pingsHost reports whether the group has an icmp health check that rules a node out when it fails.
