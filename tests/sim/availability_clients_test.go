@@ -151,6 +151,8 @@ func knownClientOutages() []clientOutage {
 	deadPort := onFirstNetwork(networkFault{kind: networkDown, from: n1, to: n1})
 	n2Stopped := deadPort
 	n2Stopped.hosts[1] = hostFaults{dead: true, graceful: true}
+	mute := faultSet{networks: [numSegments]networkFault{secondNetwork: {kind: networkFiltered, from: n1}}}
+	muteAndStopped := faultSet{networks: mute.networks, hosts: n2Stopped.hosts}
 	allFailing := faultSet{hosts: [numVoters]hostFaults{{failingCheck: true}, {failingCheck: true}, {failingCheck: true}}}
 	rebooting := func(replugged raftmodel.Set) faultSet {
 		return onFirstNetwork(networkFault{kind: networkUnplugged, from: n1 | n2, to: n1 | n2, replugged: replugged})
@@ -226,6 +228,16 @@ func knownClientOutages() []clientOutage {
 				networks: NetworkLayout{Second: raftmodel.NewSet(0, 2), Links: [2]string{device}},
 			},
 			episodes: lasting(allFailing, faultSet{hosts: allFailing.hosts, networks: deadPort.networks}),
+		},
+		{
+			name: "restart beside a host that only receives on the second network",
+			setup: availabilitySetup{
+				topology: sharedWitness,
+				priority: map[string]uint8{"n1": 100, "n2": 150},
+				preempt:  true,
+				networks: NetworkLayout{Second: allHosts, Links: [2]string{"", device}},
+			},
+			episodes: append(lasting(mute), episode{{muteAndStopped, 2 * time.Second}, {mute, untilJudged}}),
 		},
 		{
 			name:  "owner by a manual move restarts with a dead port",

@@ -94,6 +94,9 @@ type Peer struct {
 	receivedAt [2]election.Instant // when a datagram last arrived in time
 	contactAt  [2]election.Instant // when datagrams last passed in both directions
 	majority   [2]majoritySample   // from the peer's last report
+	// unheardUntil is when the peer's report expires that it has never received on a path. After a
+	// restart, the peer does not report the second path as failed until it has worked once.
+	unheardUntil [2]election.Instant
 
 	// The conclusions, which only conclude updates.
 	down          [2]bool
@@ -121,7 +124,7 @@ func (p *Peer) OnRenewal(now election.Instant, on Path, stamp election.Timestamp
 	a.Recovered[Second] = a.Recovered[Second] || !wasConfirmed && p.inbound.confirmed
 	if !p.isBehind(on) {
 		p.receivedAt[on] = now
-		if now >= p.outboundDownUntil[on] {
+		if now >= max(p.outboundDownUntil[on], p.unheardUntil[on]) {
 			p.contactAt[on] = now
 		}
 	}
@@ -155,6 +158,10 @@ func (p *Peer) recordReport(now election.Instant, r Report) {
 		p.outboundDownUntil[path] = 0
 		if r.Failed[path] {
 			p.outboundDownUntil[path] = expiresAt
+		}
+		p.unheardUntil[path] = 0
+		if r.Received[path] == 0 && r.Received[path.Other()] != 0 { // released nodes report neither
+			p.unheardUntil[path] = expiresAt
 		}
 		// A lossy path is down, but still carries some datagrams.
 		p.contactAt[path] = max(p.contactAt[path], min(p.receivedAt[path], r.Received[path]))
