@@ -104,11 +104,23 @@ func (o *availabilityOracle) hellosShowCutOff(link string, cutOff *host) bool {
 		return false
 	}
 	return slices.ContainsFunc(o.members(), func(h *host) bool {
-		hasNeighbor := o.lanOf(link).hasNeighbor && o.passesAllFrames(link, h.i, neighborIndex)
-		getsReplies := hasNeighbor || o.exchangesHellos(link, h)
 		wasPaired := o.pairedFor[linkIndex(link)][h.i] >= pairingTime
-		return h != cutOff && getsReplies && wasPaired && o.faults.isLossFree(h.i, cutOff.i)
+		return h != cutOff && o.getsReplies(link, h) && wasPaired && o.faults.isLossFree(h.i, cutOff.i)
 	})
+}
+
+// getsReplies reports whether a neighbor or another host replies to h on a client LAN.
+func (o *availabilityOracle) getsReplies(link string, h *host) bool {
+	hasNeighbor := o.lanOf(link).hasNeighbor && o.passesAllFrames(link, h.i, neighborIndex)
+	return hasNeighbor || o.exchangesHellos(link, h)
+}
+
+// seemsCutOff reports whether h gets no reply of any kind on a LAN that passes hellos. A host that
+// reaches the client cannot tell that from a fault of its own.
+func (o *availabilityOracle) seemsCutOff(link string, h *host) bool {
+	path, isNetwork := o.env.Networks.pathOf(link)
+	seesMajority := isNetwork && h.hasSecondNetwork() && o.hasMajorityOn(path, h)
+	return !o.lanOf(link).dropsHellos && !o.getsReplies(link, h) && !seesMajority
 }
 
 // canNoticeRepair reports whether h has a peer on a client LAN, whose hellos or renewals show that the

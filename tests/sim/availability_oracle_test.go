@@ -349,7 +349,8 @@ func (o *availabilityOracle) checkOwner(g *watchedGroup) {
 	if o.env.SharedWitness && !o.faults.isLossFree(0, 1) {
 		return
 	}
-	if i := slices.IndexFunc(o.servers(g), o.isHealthy); i >= 0 {
+	isBetter := func(h *host) bool { return o.isHealthy(h) && !o.seemsCutOff(g.link, h) }
+	if i := slices.IndexFunc(o.servers(g), isBetter); i >= 0 {
 		o.reportGroupf(g, "n%d holds the VIP although it is drained or fails its check, want n%d", owner.i+1, o.servers(g)[i].i+1)
 	}
 }

@@ -116,9 +116,16 @@ func newCheckedCluster(t *testing.T, env Env, seed uint64, witnesses ...int) *ch
 	for _, i := range witnesses {
 		c.hosts[i].node.Role = fsm.Witness
 	}
-	c.onRunCheck = func(h *host, r core.RunCheck) { c.checkers[h].RunNow(r) }
+	c.onRunCheck = func(h *host, r core.RunCheck) {
+		r.Gen += h.requestOffset()
+		c.checkers[h].RunNow(r)
+	}
 	return c
 }
+
+// requestOffset separates the core.RunCheck requests of a host's processes. A checker outlives them
+// here, and reports nothing new for a request with the same number as the last.
+func (h *host) requestOffset() uint64 { return uint64(h.runCount-1) << 32 }
 
 // startCheckers starts the health checks at random offsets or, for every fourth seed, at the same
 // time, as after a change of the configuration.
@@ -184,6 +191,7 @@ func (c *checkedCluster) run(d time.Duration) {
 		c.mu.Lock()
 		for _, h := range c.hosts {
 			for _, r := range c.results[h] {
+				r.Request -= min(r.Request, h.requestOffset())
 				c.tracef("n%d reports %+v", h.i+1, r)
 				h.post(r)
 			}
