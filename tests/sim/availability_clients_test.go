@@ -157,6 +157,11 @@ func knownClientOutages() []clientOutage {
 	rebooting := func(replugged raftmodel.Set) faultSet {
 		return onFirstNetwork(networkFault{kind: networkUnplugged, from: n1 | n2, to: n1 | n2, replugged: replugged})
 	}
+	crossed := func(firstFrom, firstTo, secondTo raftmodel.Set) faultSet {
+		f := onFirstNetwork(networkFault{kind: networkFiltered, from: firstFrom, to: firstTo})
+		f.networks[secondNetwork] = networkFault{kind: networkFiltered, to: secondTo}
+		return f
+	}
 	return []clientOutage{
 		{
 			name:     "dead port on a LAN without hellos",
@@ -238,6 +243,16 @@ func knownClientOutages() []clientOutage {
 				networks: NetworkLayout{Second: allHosts, Links: [2]string{"", device}},
 			},
 			episodes: append(lasting(mute), episode{{muteAndStopped, 2 * time.Second}, {mute, untilJudged}}),
+		},
+		{
+			name:     "leader that receives on one network and sends on the other",
+			setup:    availabilitySetup{topology: sharedWitness, lease: 3 * time.Second},
+			episodes: lasting(crossed(n1, 0, n1)),
+		},
+		{
+			name:     "leader and successor that receive on different networks",
+			setup:    availabilitySetup{lease: 3 * time.Second},
+			episodes: lasting(crossed(0, n1, n2)),
 		},
 		{
 			name:  "owner by a manual move restarts with a dead port",

@@ -1,0 +1,94 @@
+package leader
+
+import (
+	"slices"
+	"time"
+
+	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/internal/agent/core"
+)
+
+// A node that loses one of two networks stays alive for the voters, so nothing replaces a leader that
+// cannot move that node's groups. This file lets a follower do so.
+
+// stalledLeaderDelay is how long a leader that has given up a group may take to reassign it.
+const stalledLeaderDelay = 500 * time.Millisecond
+
+// A stalledLeader records since when the leader of a term has owned a group that it has given up.
+type stalledLeader struct {
+	term     uint64
+	since    election.Instant // zero if it owns none
+	replaced bool             // this node has started or requested an election in that term
+}
+
+// maybeAskForLeader asks a voter to take over from a leader that this node has lost together with the
+// first network, because the leader has no second one. The leader would hand over too, but only after
+// 1.5 leases, and cannot learn until then that this node's groups must move. The node asks only once,
+// so that it cannot undo a later handover.
+func (c *Controller) maybeAskForLeader() {
+	s := c.shared
+	if !s.IsCutOffFromFirst {
+		c.askedForLeader = false
+		return
+	}
+	if c.askedForLeader || s.State.Level < betterContactLevel || s.HasMutualContact(s.Leader.ID) {
+		return
+	}
+	for _, id := range s.VoterLog.Last.Voters {
+		reachesLeader := s.Contact(id, s.Leader.ID) != core.NoContact
+		if id != s.Leader.ID && reachesLeader && c.couldLead(id) && s.Peer(id).Applied >= s.State.Index {
+			c.askedForLeader = true
+			s.Emit(core.RequestCampaign{Node: s.State.Nodes[id]})
+			return
+		}
+	}
+}
+
+// maybeReplaceCutOffLeader starts or requests an election, once per term, if the leader has given up a
+// group because it is cut off, and no new assignment arrives. That happens if each network passes only
+// one direction between two nodes: they then exchange datagrams, but cannot connect.
+func (c *Controller) maybeReplaceCutOffLeader() {
+	s := c.shared
+	if c.stalled.term != s.Leader.Term {
+		c.stalled = stalledLeader{term: s.Leader.Term}
+	}
+	slot := slices.Index(s.VoterLog.Last.Voters, s.Self.ID)
+	if slot < 0 || s.IsWitness(s.Self.ID) || s.IsCutOffFromFirst || s.Stopping || !c.leaderOwnsCutOffGroup() {
+		c.stalled.since = 0
+		return
+	}
+	if c.stalled.since == 0 {
+		c.stalled.since = s.Now
+	}
+	delay := stalledLeaderDelay + time.Duration(slot)*election.CampaignStagger
+	if c.stalled.replaced || s.Since(c.stalled.since) < delay {
+		return
+	}
+	c.stalled.replaced = true
+	for _, id := range s.VoterLog.Last.Voters {
+		// A voter that has the assignment would refuse this node its vote.
+		if id != s.Leader.ID && c.couldLead(id) && s.Peer(id).LatestApplied > s.State.Index {
+			s.Emit(core.RequestCampaign{Node: s.State.Nodes[id]})
+			return
+		}
+	}
+	s.Log(core.Info, "starting an election: the leader is cut off, and has not reassigned its groups",
+		"leader", s.NodeName(s.Leader.ID))
+	s.Emit(core.Campaign{})
+}
+
+// leaderOwnsCutOffGroup reports whether the leader has recently reported that it is cut off from the
+// LAN of a group that it owns.
+func (c *Controller) leaderOwnsCutOffGroup() bool {
+	s := c.shared
+	// PollWitness is set while any path on the first network is down, and saves the search otherwise.
+	if !s.PollWitness || !s.HasRecentReport(s.Now, s.Leader.ID) {
+		return false
+	}
+	for name, report := range s.Peer(s.Leader.ID).Groups {
+		if report.Unfit == election.UnfitCutOff && s.GroupOwner(name) == s.Leader.ID {
+			return true
+		}
+	}
+	return false
+}
