@@ -255,6 +255,15 @@ func knownClientOutages() []clientOutage {
 			episodes: lasting(crossed(0, n1, n2)),
 		},
 		{
+			name: "owner that only receives from a standby with one network",
+			setup: availabilitySetup{
+				topology: dedicatedWitness,
+				networks: NetworkLayout{Second: raftmodel.NewSet(0, 2), Links: [2]string{device}},
+				lans:     [numLinks]lanSetup{{dropsProbes: true}},
+			},
+			episodes: lasting(onFirstNetwork(networkFault{kind: networkDown, from: n1})),
+		},
+		{
 			name:  "owner by a manual move restarts with a dead port",
 			setup: availabilitySetup{owner: 1, lease: 3 * time.Second, networks: NetworkLayout{Second: allHosts}},
 			episodes: []episode{{

@@ -159,9 +159,9 @@ func (m *Monitor) standingOf(g *fsm.Group, healthy bool) (worst standing, link s
 
 func (m *Monitor) standingOn(n *network, g *fsm.Group, healthy bool) standing {
 	isOwner := m.shared.GroupOwner(g.Name) == m.shared.Self.ID
-	hasHealthyPeer, hasFailingPeer := m.replacements(n, g)
+	hasHealthyPeer, hasFailingPeer, hasUnknownPeer := m.replacements(n, g)
 	// A host of unknown health counts, as with one network, unless a ping shows that the clients are here.
-	hasUnknownPeer := m.hasUnreachableReplacement(n, g) && !(healthy && m.pingsHost(g))
+	hasUnknownPeer = hasUnknownPeer && !(healthy && m.pingsHost(g))
 	switch {
 	case isOwner && !n.CutOff:
 		return connected
@@ -182,10 +182,11 @@ func (m *Monitor) standingOn(n *network, g *fsm.Group, healthy bool) standing {
 	return behind
 }
 
-// replacements reports whether any of the peers that are ahead on a network could hold a group in this
-// node's place, separately for those that pass the group's health checks and those that fail them.
-func (m *Monitor) replacements(n *network, g *fsm.Group) (healthy, failing bool) {
-	for _, id := range n.Ahead {
+// replacements reports whether any of the connected peers on a network could hold a group in this
+// node's place, separately for those that pass the group's health checks, those that fail them, and
+// those whose reports do not arrive.
+func (m *Monitor) replacements(n *network, g *fsm.Group) (healthy, failing, unknown bool) {
+	for _, id := range m.connectedPeers(n) {
 		peer := m.shared.Peer(id)
 		report := peer.Groups[g.Name]
 		view := fsm.PlacementView{Nodes: map[fsm.InstanceID]fsm.NodeView{id: {
@@ -194,6 +195,7 @@ func (m *Monitor) replacements(n *network, g *fsm.Group) (healthy, failing bool)
 		}}}
 		// An owner keeps its group even while it is drained.
 		isAllowed := m.shared.GroupOwner(g.Name) == id || fsm.Eligible(m.shared.State, view, g, id)
+		unknown = unknown || isAllowed && !m.shared.ReceivesFrom(id) && !slices.Contains(n.Ahead, id)
 		if !isAllowed || peer.Health.Stopping || !report.Unfit.MayServe() || !m.shared.HasRecentReport(m.shared.Now, id) {
 			continue
 		}
@@ -204,22 +206,25 @@ func (m *Monitor) replacements(n *network, g *fsm.Group) (healthy, failing bool)
 			healthy = true
 		}
 	}
-	return healthy, failing
+	return healthy, failing, unknown
 }
 
-// hasUnreachableReplacement reports whether a peer that is ahead on a network receives from a host that
-// might hold a group, and from which this node receives nothing, for example because that host has only
-// the network that this node has lost. Such a host can never be ahead itself.
-func (m *Monitor) hasUnreachableReplacement(n *network, g *fsm.Group) bool {
+// connectedPeers returns the peers that are ahead on a network, and the nodes that those receive from
+// but that are out of contact with this node. Such a node cannot show that it is ahead, for example
+// because it has only the network that this node has lost.
+func (m *Monitor) connectedPeers(n *network) []fsm.InstanceID {
 	if len(n.Ahead) == 0 {
-		return false
+		return nil
 	}
-	return m.shared.AnyOtherNode(func(host fsm.Node) bool {
-		view := fsm.PlacementView{Nodes: map[fsm.InstanceID]fsm.NodeView{host.ID: {Alive: true}}}
-		receivesFromHost := func(id fsm.InstanceID) bool { return m.shared.Contact(id, host.ID) != core.NoContact }
-		return !m.shared.ReceivesFrom(host.ID) && slices.ContainsFunc(n.Ahead, receivesFromHost) &&
-			fsm.Eligible(m.shared.State, view, g, host.ID)
-	})
+	peers := slices.Clone(n.Ahead)
+	for _, node := range m.shared.Nodes() {
+		isHidden := node.ID != m.shared.Self.ID && !m.shared.HasMutualContact(node.ID)
+		receivesFromNode := func(id fsm.InstanceID) bool { return m.shared.Contact(id, node.ID) != core.NoContact }
+		if isHidden && !slices.Contains(n.Ahead, node.ID) && slices.ContainsFunc(n.Ahead, receivesFromNode) {
+			peers = append(peers, node.ID)
+		}
+	}
+	return peers
 }
 
 // pingsHost reports whether the group has an icmp health check that rules a node out when it fails.
