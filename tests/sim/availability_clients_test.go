@@ -264,6 +264,15 @@ func knownClientOutages() []clientOutage {
 			episodes: lasting(onFirstNetwork(networkFault{kind: networkDown, from: n1})),
 		},
 		{
+			name:  "failing owner with a dead port, cut from the standby",
+			setup: availabilitySetup{topology: dedicatedWitness, networks: NetworkLayout{Second: allHosts}},
+			episodes: lasting(faultSet{
+				cut:      cutPaths([2]int{0, 1}),
+				hosts:    [numVoters]hostFaults{0: {failingCheck: true}},
+				networks: [numSegments]networkFault{firstSeparateLAN: {kind: networkDown, from: n1, to: n1}},
+			}),
+		},
+		{
 			name:  "owner by a manual move restarts with a dead port",
 			setup: availabilitySetup{owner: 1, lease: 3 * time.Second, networks: NetworkLayout{Second: allHosts}},
 			episodes: []episode{{

@@ -44,6 +44,14 @@ func (m *Monitor) updateProof(p *port, state hello.State) (changed bool) {
 	return changed
 }
 
+// hasHiddenPeer reports whether a node that has reported the port's LAN now reaches only other nodes.
+// This node may have to replace it, and needs the replies of its neighbours as proof.
+func (m *Monitor) hasHiddenPeer(p *port) bool {
+	return m.shared.AnyOtherNode(func(n fsm.Node) bool {
+		return slices.Contains(m.shared.Peer(n.ID).SharedLANs, p.LAN) && m.shared.IsReachedIndirectly(m.shared.Now, n.ID)
+	})
+}
+
 // isUnproven reports whether a port is no reason to prefer this node to another that owns a group. A
 // port that has just come up without delay is doubted only if the owner has no LAN, so that an ordinary
 // start delays no move.
