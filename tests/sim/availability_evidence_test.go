@@ -57,10 +57,18 @@ func (o *availabilityOracle) canKnowOfOutage(g *watchedGroup, h *host) bool {
 	if holder == nil || g.downFor <= lanDetectionTime+learningTime {
 		return false
 	}
-	holderKnows := o.anyMajorityShowsCutOff(g.link, holder) || o.hellosShowCutOff(g.link, holder)
 	// A node reports one reason for each group, and a failing health check takes precedence.
 	isReported := !o.failsCheck(holder) && o.faults.isLossFree(h.i, holder.i)
-	return holderKnows && (h == holder || isReported)
+	return !o.isCutOffUnknowingly(g.link, holder) && (h == holder || isReported)
+}
+
+// isCutOffUnknowingly reports whether h, which may be nil, is cut off from the client without any
+// evidence of that.
+func (o *availabilityOracle) isCutOffUnknowingly(link string, h *host) bool {
+	if h == nil || o.reachesRouter(link, ipLayer, h) {
+		return false
+	}
+	return !o.anyMajorityShowsCutOff(link, h) && !o.hellosShowCutOff(link, h)
 }
 
 // cutOffHolder returns the host that holds the VIP if no packets pass between it and the client.

@@ -317,7 +317,10 @@ func (o *availabilityOracle) checkMove(g *watchedGroup, from, to fsm.Assignment,
 	if o.hasErraticLAN(g.link, o.hostByID(from.Owner)) && isNoWorse {
 		return // the hellos can fail at any time, like a lease
 	}
-	if o.hasErraticLAN(g.link, o.hostByID(to.Owner)) && *lossyTurns == 0 {
+	// A host whose fault has left no evidence preempts when an earlier hold-down ends.
+	target := o.hostByID(to.Owner)
+	preemptsBlindly := to.Reason == fsm.ReasonPreempt && o.isCutOffUnknowingly(g.link, target)
+	if (o.hasErraticLAN(g.link, target) || preemptsBlindly) && *lossyTurns == 0 {
 		*lossyTurns++
 		return
 	}
@@ -351,7 +354,8 @@ func (o *availabilityOracle) checkOwner(g *watchedGroup) {
 	}
 	isBetter := func(h *host) bool { return o.isHealthy(h) && !o.seemsCutOff(g.link, h) }
 	if i := slices.IndexFunc(o.servers(g), isBetter); i >= 0 {
-		o.reportGroupf(g, "n%d holds the VIP although it is drained or fails its check, want n%d", owner.i+1, o.servers(g)[i].i+1)
+		o.reportGroupf(g, "n%d holds the VIP although it is drained or fails its check, want n%d",
+			owner.i+1, o.servers(g)[i].i+1)
 	}
 }
 
@@ -368,8 +372,8 @@ func (o *availabilityOracle) checkVerdicts(g *watchedGroup) {
 			return strings.Contains(f.Message, "cannot tell whether")
 		})
 		if verdict := diagnose.WorstGrade(found); verdict < diagnose.Outage && !admitsDoubt {
-			o.reportGroupf(g, "n%d's verdict is %v while the VIP is down (%s), want an outage or a finding that it cannot tell: %+v",
-				h.i+1, verdict, o.outageCause(g), found)
+			o.reportGroupf(g, "n%d's verdict is %v while the VIP is down (%s), "+
+				"want an outage or a finding that it cannot tell: %+v", h.i+1, verdict, o.outageCause(g), found)
 		}
 	}
 }
