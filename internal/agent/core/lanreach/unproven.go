@@ -21,6 +21,8 @@ type proof struct {
 	// missing is true while the LAN is not reached, although another node, reachable or not, has
 	// reported it. recent is true for hello.LostAfter after the LAN has been reached.
 	missing, recent bool
+	// uninformed is true after a start, until the first hellos or the first report of another host.
+	uninformed bool
 }
 
 // updateProof updates the proof of a port in the given state, and reports whether that may have changed
@@ -36,10 +38,13 @@ func (m *Monitor) updateProof(p *port, state hello.State) (changed bool) {
 		f.everReached = true
 	}
 	hasReported := func(n fsm.Node) bool { return slices.Contains(m.shared.Peer(n.ID).SharedLANs, p.LAN) }
+	isKnown := func(n fsm.Node) bool { return n.Role == fsm.Member && m.shared.Peer(n.ID).ReportedAt != 0 }
+	uninformed := state == hello.Unconfirmed && !f.everReached && !m.shared.AnyOtherNode(isKnown)
 	missing := !isReached(state) && m.shared.AnyOtherNode(hasReported)
 	recent := isReached(state) && m.shared.Since(f.reachedSince) < hello.LostAfter && m.shared.AnyOtherNode(hasReported)
-	changed = missing != f.missing || f.interrupted && recent != f.recent
+	changed = missing != f.missing || uninformed != f.uninformed || f.interrupted && recent != f.recent
 	f.missing = missing
+	f.uninformed = uninformed
 	f.recent = recent
 	return changed
 }
@@ -59,6 +64,9 @@ func (m *Monitor) isUnproven(group string, p *port) bool {
 	owner := m.shared.GroupOwner(group)
 	if owner == m.shared.Self.ID || owner.IsZero() {
 		return false
+	}
+	if g := m.shared.Group(group); p.proof.uninformed && g != nil && g.Preempt.Yes {
+		return true // the node would take the group from a working owner before it could doubt its LAN
 	}
 	ownerHasNoLAN := m.shared.Peer(owner).Groups[group].Unfit == election.UnfitNoLAN
 	return p.proof.missing || p.proof.recent && (p.proof.interrupted || ownerHasNoLAN)
