@@ -124,7 +124,7 @@ func (o *availabilityOracle) isExempt(g *watchedGroup) bool {
 
 // runAndCompare applies the oracle to the episodes, and checks the differential property. It also
 // returns the groups with an outage that it could not compare, because the two clusters began the
-// episode with different owners or leaders.
+// episode with different owners or leaders, or without a leader.
 func (s availabilitySetup) runAndCompare(t *testing.T, seed uint64, trace bool, episodes []episode) (*Chaos, []string) {
 	var with []episodeResult
 	c := s.run(t, seed, trace, func(o *availabilityOracle) {
@@ -159,7 +159,7 @@ func (o *availabilityOracle) compare(layout NetworkLayout, one, two episodeResul
 		without, with := one.groups[i], two.groups[i]
 		switch got := with.total - with.exempt; {
 		case !with.exceedsMargin() || o.hasFailed():
-		case with.leader != without.leader || with.holder != without.holder:
+		case with.leader < 0 || with.leader != without.leader || with.holder != without.holder:
 			skipped = append(skipped, g.name)
 		case got > without.total+secondNetworkMargin:
 			o.reportGroupf(g, "down for %v with %v after [%v], want at most %v more than the %v with one network",
