@@ -39,8 +39,7 @@ var nodeStateWriters = map[string]string{
 
 	"FenceAttachErr": "groups", "SupersededErr": "groups", "CoalescingNICs": "groups",
 
-	"SharedLANs": "lanreach", "RouteRetention": "lanreach", "PollWitness": "lanreach",
-	"IsCutOffFromFirst": "lanreach",
+	"SharedLANs": "lanreach", "RouteRetention": "lanreach", "FirstNetwork": "lanreach",
 }
 
 // mutatingMethods lists, by field of core.NodeState, the methods that change the object in that

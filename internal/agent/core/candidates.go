@@ -17,15 +17,20 @@ func (s *NodeState) HasNoOtherCandidate(group string) bool {
 	})
 }
 
+// IsAllowedToOwn reports whether the replicated state lets node n be given the group: n is a member that
+// is neither drained nor has priority 0.
+func (s *NodeState) IsAllowedToOwn(g *fsm.Group, n fsm.Node) bool {
+	priority, configured := g.Priority[n.Name]
+	return n.Role == fsm.Member && !s.State.Drained[n.ID] && (!configured || priority > 0)
+}
+
 // CanTakeOver reports whether node n is known to be able to take the group. It ignores reports that
 // n made before it applied the group's current assignment, because n may have been the owner then.
 // An owner's report can hide a problem: it mentions that the owner cannot send VRRP adverts only if
 // a better node exists.
 func (s *NodeState) CanTakeOver(g fsm.Group, n fsm.Node) bool {
-	priority, configured := g.Priority[n.Name]
-	allowed := n.Role == fsm.Member && !s.State.Drained[n.ID] && (!configured || priority > 0)
 	p := s.Peer(n.ID)
-	if !allowed || p.Applied < s.State.Assignments[g.Name].Epoch {
+	if !s.IsAllowedToOwn(&g, n) || p.Applied < s.State.Assignments[g.Name].Epoch {
 		return false
 	}
 	u := p.Groups[g.Name].Unfit

@@ -45,6 +45,9 @@ type Reach struct {
 	CanBeOutvoted bool
 	// Degraded is true while the path to some peer is down.
 	Degraded bool
+	// NeedsPolling is true while the network is degraded and has a voter without a second network. The
+	// node must then renew to that voter, such as a shared witness, at least once per TickInterval.
+	NeedsPolling bool
 	// Recovered is true if the path to some peer has come up since the last Reach.
 	Recovered bool
 }
@@ -71,6 +74,7 @@ type network struct {
 	// watchedSince is when this node first observed a peer with two paths. Earlier silence means nothing.
 	watchedSince election.Instant
 	downAt       election.Instant // when a path was last seen to be down
+	singlePathAt election.Instant // when a voter with only this network last renewed
 	cutOffAt     election.Instant // when this node was last cut off
 	recovered    bool
 	last         Reach // the last result
@@ -149,8 +153,11 @@ func (n *Networks) OnRenewal(now election.Instant, r election.Renewal, hasTwoPat
 		n.deafUntil[r.From] = now.Add(n.maxGap())
 	case hasTwoPaths:
 		delete(n.deafUntil, r.From)
-	case !isUnlisted:
-		n.recordContact(&n.networks[First], r.From, now.Add(-max(age, 0)))
+	case n.voters.Has(r.From):
+		n.networks[First].singlePathAt = now
+		if !isUnlisted {
+			n.recordContact(&n.networks[First], r.From, now.Add(-max(age, 0)))
+		}
 	}
 }
 
@@ -274,6 +281,7 @@ func (n *Networks) reach(now election.Instant, net *network) Reach {
 		Recovered:  net.recovered,
 	}
 	r.HasMajority = net.majorityAt != 0 && now.Sub(net.majorityAt) < n.maxGap()
+	r.NeedsPolling = r.Degraded && net.singlePathAt != 0 && now.Sub(net.singlePathAt) < peerRetention
 	r.CanBeOutvoted = n.voters.MajorityMatches(func(id fsm.InstanceID) bool { return net.contactAt[id] != 0 })
 	for id, l := range net.leads {
 		if l.length() >= confirmTime {

@@ -231,6 +231,10 @@ func TestOneBrokenPathCutsNobodyOff(t *testing.T) {
 		if got := m.nodes[0].reach; !got.Degraded || !got.HasMajority {
 			t.Errorf("Reach = %+v, want a degraded network with a majority", got)
 		}
+		allHaveTwoPaths := len(m.nodes[0].peers) == len(m.nodes)-1
+		if got := m.nodes[0].reach.NeedsPolling; got == allHaveTwoPaths {
+			t.Errorf("NeedsPolling = %t, want it only beside a voter with one network", got)
+		}
 	})
 }
 

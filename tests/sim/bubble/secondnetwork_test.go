@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/election"
-	"github.com/quorate/quorate/internal/cli/timing"
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/cli/timing"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/internal/paths/addressfile"
 	"github.com/quorate/quorate/internal/paths/pathstate"

@@ -18,6 +18,7 @@ const stalledLeaderDelay = 500 * time.Millisecond
 type stalledLeader struct {
 	term     uint64
 	since    election.Instant // zero if it owns none
+	index    uint64           // the log index that this node has had since then
 	replaced bool             // this node has started or requested an election in that term
 }
 
@@ -27,11 +28,12 @@ type stalledLeader struct {
 // so that it cannot undo a later handover.
 func (c *Controller) maybeAskForLeader() {
 	s := c.shared
-	if !s.IsCutOffFromFirst {
+	if !s.FirstNetwork.CutOff {
 		c.askedForLeader = false
 		return
 	}
-	if c.askedForLeader || s.State.Level < betterContactLevel || s.HasMutualContact(s.Leader.ID) {
+	needsLeader := s.OwnsAnyGroup(s.Self.ID) && !s.HasMutualContact(s.Leader.ID)
+	if c.askedForLeader || s.State.Level < betterContactLevel || !needsLeader {
 		return
 	}
 	for _, id := range s.VoterLog.Last.Voters {
@@ -53,12 +55,13 @@ func (c *Controller) maybeReplaceCutOffLeader() {
 		c.stalled = stalledLeader{term: s.Leader.Term}
 	}
 	slot := slices.Index(s.VoterLog.Last.Voters, s.Self.ID)
-	if slot < 0 || s.IsWitness(s.Self.ID) || s.IsCutOffFromFirst || s.Stopping || !c.leaderOwnsCutOffGroup() {
+	if slot < 0 || s.IsWitness(s.Self.ID) || s.FirstNetwork.CutOff || s.Stopping || !c.leaderOwnsCutOffGroup() {
 		c.stalled.since = 0
 		return
 	}
-	if c.stalled.since == 0 {
+	if c.stalled.since == 0 || c.stalled.index != s.State.Index { // moving many groups takes a while
 		c.stalled.since = s.Now
+		c.stalled.index = s.State.Index
 	}
 	delay := stalledLeaderDelay + time.Duration(slot)*election.CampaignStagger
 	if c.stalled.replaced || s.Since(c.stalled.since) < delay {
@@ -81,8 +84,7 @@ func (c *Controller) maybeReplaceCutOffLeader() {
 // LAN of a group that it owns.
 func (c *Controller) leaderOwnsCutOffGroup() bool {
 	s := c.shared
-	// PollWitness is set while any path on the first network is down, and saves the search otherwise.
-	if !s.PollWitness || !s.HasRecentReport(s.Now, s.Leader.ID) {
+	if !s.FirstNetwork.Degraded || !s.HasRecentReport(s.Now, s.Leader.ID) {
 		return false
 	}
 	for name, report := range s.Peer(s.Leader.ID).Groups {

@@ -105,8 +105,8 @@ func (m *Manager) couldTakeOver(id fsm.InstanceID) bool {
 func (m *Manager) wouldServeBetter(id fsm.InstanceID, own election.GroupState) bool {
 	report := m.shared.Peer(id).Groups[own.Group]
 	def := m.shared.Group(own.Group)
-	view := fsm.PlacementView{Nodes: map[fsm.InstanceID]fsm.NodeView{id: {Alive: true}}}
-	if def == nil || !fsm.Eligible(m.shared.State, view, def, id) || report.Checks.OtherRole || report.Epoch > own.Epoch {
+	isAllowed := def != nil && m.shared.IsAllowedToOwn(def, m.shared.State.Nodes[id])
+	if !isAllowed || report.Checks.OtherRole || report.Epoch > own.Epoch {
 		return false
 	}
 	if own.Phase == election.PhaseServing {
