@@ -149,6 +149,7 @@ type clientOutage struct {
 func knownClientOutages() []clientOutage {
 	n1, n2 := raftmodel.NewSet(0), raftmodel.NewSet(1)
 	deadPort := onFirstNetwork(networkFault{kind: networkDown, from: n1, to: n1})
+	deadLANPort := faultSet{networks: [numSegments]networkFault{firstSeparateLAN: {kind: networkDown, from: n1, to: n1}}}
 	n2Stopped := deadPort
 	n2Stopped.hosts[1] = hostFaults{dead: true, graceful: true}
 	mute := faultSet{networks: [numSegments]networkFault{secondNetwork: {kind: networkFiltered, from: n1}}}
@@ -269,7 +270,15 @@ func knownClientOutages() []clientOutage {
 			episodes: lasting(faultSet{
 				cut:      cutPaths([2]int{0, 1}),
 				hosts:    [numVoters]hostFaults{0: {failingCheck: true}},
-				networks: [numSegments]networkFault{firstSeparateLAN: {kind: networkDown, from: n1, to: n1}},
+				networks: deadLANPort.networks,
+			}),
+		},
+		{
+			name:  "restart beside a dead port on a LAN that is neither network",
+			setup: availabilitySetup{topology: sharedWitness, networks: NetworkLayout{Second: allHosts}},
+			episodes: append(lasting(deadLANPort), episode{
+				{faultSet{networks: deadLANPort.networks, hosts: n2Stopped.hosts}, 3 * time.Second},
+				{deadLANPort, untilJudged},
 			}),
 		},
 		{

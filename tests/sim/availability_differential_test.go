@@ -109,7 +109,8 @@ func (o *availabilityOracle) isExempt(g *watchedGroup) bool {
 		return !isFirstNetwork && !o.canNoticeRepair(g.link, holder)
 	}
 	// With one network this holder loses its lease, which ends an outage on another LAN by accident.
-	if !isFirstNetwork && !o.hasMajorityOn(pathstate.First, holder) {
+	g.mayEndByAccident = g.mayEndByAccident || !isFirstNetwork && !o.hasMajorityOn(pathstate.First, holder)
+	if g.mayEndByAccident {
 		return true
 	}
 	// If only the neighbors on the wrong side of a split reply, any cluster moves the group there. The

@@ -105,14 +105,15 @@ func (o *availabilityOracle) hasMajorityOn(path pathstate.Path, h *host) bool {
 }
 
 // hellosShowCutOff reports whether a host gets no reply at all on a client LAN, and is in contact with
-// another host that does. That host must have exchanged hellos before, which proves that it is on the
-// same LAN.
+// another host that does. One of the two must have exchanged hellos before, which proves that the LAN
+// passes them.
 func (o *availabilityOracle) hellosShowCutOff(link string, cutOff *host) bool {
 	if o.reachesRouter(link, linkLayer, cutOff) || o.hasLocalNeighbor(link, cutOff.i) {
 		return false
 	}
 	return slices.ContainsFunc(o.members(), func(h *host) bool {
-		wasPaired := o.pairedFor[linkIndex(link)][h.i] >= pairingTime
+		pairedFor := o.pairedFor[linkIndex(link)]
+		wasPaired := max(pairedFor[h.i], pairedFor[cutOff.i]) >= pairingTime
 		return h != cutOff && o.getsReplies(link, h) && wasPaired && o.faults.isLossFree(h.i, cutOff.i)
 	})
 }

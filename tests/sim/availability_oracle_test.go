@@ -54,8 +54,9 @@ type watchedGroup struct {
 	avoidableFor time.Duration // how long the nodes could have ended the current outage
 	// noticeTime is the part of avoidableFor that the nodes may need to notice that the client does not
 	// reach the holder.
-	noticeTime time.Duration
-	downtime   downtime // since the current episode began
+	noticeTime       time.Duration
+	downtime         downtime // since the current episode began
+	mayEndByAccident bool     // see isExempt; it lasts until the VIP is up again
 }
 
 func newAvailabilityOracle(c *checkedCluster) *availabilityOracle {
@@ -211,6 +212,7 @@ func (o *availabilityOracle) trackOutage(g *watchedGroup) {
 	}
 	if o.pingVIP(g.link, g.addr) {
 		g.downFor = 0
+		g.mayEndByAccident = false
 		return
 	}
 	g.downFor += lockstep
@@ -348,7 +350,8 @@ func (o *availabilityOracle) checkOwner(g *watchedGroup) {
 	if owner == nil || o.isHealthy(owner) {
 		return
 	}
-	// A shared witness relays nothing, so hosts that are cut from each other cannot compare their health.
+	// A shared witness relays nothing, so what hosts that are cut from each other can do depends on their
+	// last reports. The tests in offer_test.go cover that.
 	if o.env.SharedWitness && !o.faults.isLossFree(0, 1) {
 		return
 	}

@@ -68,6 +68,12 @@ func TestStatusListsLANWithoutHellos(t *testing.T) {
 	expect("the standby has no carrier")
 	c.lan.blocked[0][1] = true
 	c.hosts[1].setCarrier(true)
+	expect("n1 has seen hellos pass, so the replies of a neighbor stand in for them")
+	for _, hasCarrier := range []bool{false, true} {
+		c.hosts[0].setCarrier(hasCarrier)
+		c.hosts[1].setCarrier(hasCarrier)
+		c.Run(time.Second)
+	}
 	expect("hellos are filtered", device)
 	c.lan.blocked[0][1] = false
 	expect("hellos pass again")
