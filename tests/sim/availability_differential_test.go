@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/paths/pathstate"
 )
 
@@ -43,6 +44,7 @@ type groupResult struct {
 	downtime
 	// The indexes of the leader and the holder when the episode began, or -1 if there was none.
 	leader, holder int
+	owner          fsm.InstanceID // at that time, even if it did not hold the VIP
 }
 
 // exceedsMargin reports whether the group was down for so long that one network could do better.
@@ -63,6 +65,7 @@ func (o *availabilityOracle) play(e episode) (result episodeResult) {
 	for i, g := range o.groups {
 		result.groups[i].leader = slices.Index(o.hosts, o.leader())
 		result.groups[i].holder = slices.Index(o.hosts, o.Holder(g.addr))
+		result.groups[i].owner = o.newestState().Assignments[g.name].Owner
 		g.downtime = downtime{}
 	}
 	for _, p := range e {
@@ -160,7 +163,7 @@ func (o *availabilityOracle) compare(layout NetworkLayout, one, two episodeResul
 		without, with := one.groups[i], two.groups[i]
 		switch got := with.total - with.exempt; {
 		case !with.exceedsMargin() || o.hasFailed():
-		case with.leader < 0 || with.leader != without.leader || with.holder != without.holder:
+		case with.leader < 0 || with.leader != without.leader, with.holder != without.holder, with.owner != without.owner:
 			skipped = append(skipped, g.name)
 		case got > without.total+secondNetworkMargin:
 			o.reportGroupf(g, "down for %v with %v after [%v], want at most %v more than the %v with one network",
