@@ -100,8 +100,15 @@ func (o *availabilityOracle) anyMajorityShowsCutOff(link string, cutOff *host) b
 func (o *availabilityOracle) hasMajorityOn(path pathstate.Path, h *host) bool {
 	return slices.ContainsFunc(o.hosts, func(v *host) bool {
 		isFaultless := !o.faultBetween(&o.injected, path, h, v).affectsEitherWay(h.i, v.i)
-		return v != h && slices.Contains(h.pathsTo(v), path) && isFaultless && o.injected.isLossFree(h.i, v.i)
+		return v != h && slices.Contains(h.pathsTo(v), path) && isFaultless && o.canExchangeRenewals(h, v)
 	})
+}
+
+// canExchangeRenewals reports whether two hosts have a loss-free path, and both send renewals. A daemon
+// whose disk has hung since its start never learns the cluster's state, and sends none.
+func (o *availabilityOracle) canExchangeRenewals(a, b *host) bool {
+	isMute := func(h *host) bool { return h.hungDisk != nil && !o.state(h).Formed() }
+	return o.injected.isLossFree(a.i, b.i) && !isMute(a) && !isMute(b)
 }
 
 // hellosShowCutOff reports whether a host gets no reply at all on a client LAN, and is in contact with
@@ -114,7 +121,8 @@ func (o *availabilityOracle) hellosShowCutOff(link string, cutOff *host) bool {
 	return slices.ContainsFunc(o.members(), func(h *host) bool {
 		pairedFor := o.pairedFor[linkIndex(link)]
 		wasPaired := max(pairedFor[h.i], pairedFor[cutOff.i]) >= pairingTime
-		return h != cutOff && o.getsReplies(link, h) && wasPaired && o.faults.isLossFree(h.i, cutOff.i)
+		return h != cutOff && o.getsReplies(link, h) && wasPaired && o.faults.isLossFree(h.i, cutOff.i) &&
+			o.canExchangeRenewals(h, cutOff)
 	})
 }
 
