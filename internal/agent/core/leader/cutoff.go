@@ -1,15 +1,18 @@
 package leader
 
 import (
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 // A node that loses one of two networks stays alive for the voters, so nothing replaces a leader that
-// cannot move that node's groups. This file lets a follower do so.
+// cannot move that node's groups. This file changes the leader in those cases.
 
 // stalledLeaderDelay is how long a leader that has given up a group may take to reassign it.
 const stalledLeaderDelay = 500 * time.Millisecond
@@ -44,6 +47,28 @@ func (c *Controller) maybeAskForLeader() {
 			return
 		}
 	}
+}
+
+// successorOnFirstNetwork returns a voter that is ahead on the first network, if this node, the leader, is
+// cut off from that network and has given a group to a node that may have no other. Contact with that node
+// outlasts the fault by a lease, so a comparison of the contacts would come too late.
+func (c *Controller) successorOnFirstNetwork() (fsm.Node, bool) {
+	s := c.shared
+	if !s.FirstNetwork.CutOff || s.State.Level < betterContactLevel {
+		return fsm.Node{}, false
+	}
+	isUnreached := func(a fsm.Assignment) bool {
+		p := s.Peers[a.Owner]
+		return p != nil && p.LatestApplied < a.Epoch && !slices.Contains(s.FirstNetwork.Ahead, a.Owner) &&
+			s.Since(p.ReportedAt) > s.Detector.SilenceTimeout(a.Owner)/2 && s.HasMutualContact(a.Owner)
+	}
+	if !slices.ContainsFunc(slices.Collect(maps.Values(s.State.Assignments)), isUnreached) {
+		return fsm.Node{}, false
+	}
+	id, ok := slicesx.Find(s.FirstNetwork.Ahead, func(id fsm.InstanceID) bool {
+		return s.VoterLog.Last.Has(id) && c.couldLead(id) && s.Peer(id).Applied >= s.State.Index
+	})
+	return s.State.Nodes[id], ok
 }
 
 // maybeReplaceCutOffLeader starts or requests an election, once per term, if the leader has given up a
