@@ -32,6 +32,16 @@ func (s *NodeState) HasMutualContact(id fsm.InstanceID) bool {
 	return s.Contact(s.Self.ID, id) == MutualContact
 }
 
+// IsIsolated reports whether this node can get no lease, because the voters that it receives from, and that
+// receive from it, are no majority. The other nodes conclude the same, and consider it lost.
+func (s *NodeState) IsIsolated() bool {
+	voters := s.VoterLog.Last
+	if voters.IsZero() || !s.Detector.CanDeclareLost(s.Now) {
+		return false
+	}
+	return s.Detector.Isolated(s.Now, voters) || !voters.MajorityMatches(s.HasMutualContact)
+}
+
 // HasSharedWitness reports whether another node is known to be a shared witness.
 func (s *NodeState) HasSharedWitness() bool {
 	return s.AnyOtherNode(func(n fsm.Node) bool { return s.Peer(n.ID).NeverLeads })
