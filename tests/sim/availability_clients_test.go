@@ -150,6 +150,7 @@ func knownClientOutages() []clientOutage {
 	n1, n2 := raftmodel.NewSet(0), raftmodel.NewSet(1)
 	deadPort := onFirstNetwork(networkFault{kind: networkDown, from: n1, to: n1})
 	deadLANPort := faultSet{networks: [numSegments]networkFault{firstSeparateLAN: {kind: networkDown, from: n1, to: n1}}}
+	hungOwner := faultSet{hosts: [numVoters]hostFaults{0: {hungDisk: true}}}
 	n2Stopped := deadPort
 	n2Stopped.hosts[1] = hostFaults{dead: true, graceful: true}
 	mute := faultSet{networks: [numSegments]networkFault{secondNetwork: {kind: networkFiltered, from: n1}}}
@@ -177,6 +178,14 @@ func knownClientOutages() []clientOutage {
 			name:     "dead port in a pair on a LAN without probes",
 			setup:    availabilitySetup{topology: sharedWitness, lans: [numLinks]lanSetup{{dropsProbes: true}}},
 			episodes: lasting(deadPort),
+		},
+		{
+			name:  "standby of a pair is split off with the only neighbor that replies",
+			setup: availabilitySetup{topology: dedicatedWitness, leader: 1, lans: [numLinks]lanSetup{{dropsProbes: true}}},
+			episodes: lasting(hungOwner, faultSet{
+				hosts:    hungOwner.hosts,
+				networks: onFirstNetwork(networkFault{kind: networkSplit, from: n2, withNeighbor: true}).networks,
+			}),
 		},
 		{
 			name:     "firewall drops the input",

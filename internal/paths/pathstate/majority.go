@@ -32,9 +32,11 @@ const (
 
 // A Reach describes how well this node reaches the voters on one network.
 type Reach struct {
-	// MajorityAt is when this node last exchanged datagrams with a majority of the voters, or zero.
-	// HasMajority is true if that was recently. Both are kept up to date only while Degraded is true.
-	MajorityAt  election.Instant
+	// MajorityAt is when this node last exchanged datagrams with a majority of the voters, or zero. It is
+	// kept up to date only while Degraded is true.
+	MajorityAt election.Instant
+	// HasMajority is true if the network is degraded, but this node still reaches a majority well after it
+	// has lost the other peers. The fault is then not at this node.
 	HasMajority bool
 	// Ahead lists, sorted, the peers that keep reaching a majority while this node does not. CutOff is
 	// true once that justifies a move, which can take longer; see slowConfirmTime.
@@ -72,12 +74,17 @@ type network struct {
 	leads      map[fsm.InstanceID]lead
 	majorityAt election.Instant
 	// watchedSince is when this node first observed a peer with two paths. Earlier silence means nothing.
-	watchedSince election.Instant
-	downAt       election.Instant // when a path was last seen to be down
-	singlePathAt election.Instant // when a voter with only this network last renewed
-	cutOffAt     election.Instant // when this node was last cut off
-	recovered    bool
-	last         Reach // the last result
+	watchedSince  election.Instant
+	downAt        election.Instant // when a path was last seen to be down
+	downContactAt election.Instant // the latest contactAt of a peer whose path was down
+	singlePathAt  election.Instant // when a voter with only this network last renewed
+	cutOffAt      election.Instant // when this node was last cut off
+	recovered     bool
+	last          Reach // the last result
+}
+
+func (net *network) isDegraded(now election.Instant) bool {
+	return net.downAt != 0 && now.Sub(net.downAt) < 2*TickInterval
 }
 
 // A lead is a period in which a peer kept reaching a majority, and this node did not.
@@ -115,7 +122,7 @@ func NewNetworks(self fsm.InstanceID, renew time.Duration) *Networks {
 // Observe must be called after each event of a Peer, with the resulting actions. It completes their
 // report, and returns the Reach of both networks if there is news that should not wait for Tick.
 func (n *Networks) Observe(now election.Instant, id fsm.InstanceID, p *Peer, a Actions) *[2]Reach {
-	hasNewLead := false
+	mayHaveNews := a.Recovered != [2]bool{}
 	for _, path := range Both {
 		net := &n.networks[path]
 		if net.watchedSince == 0 {
@@ -123,19 +130,19 @@ func (n *Networks) Observe(now election.Instant, id fsm.InstanceID, p *Peer, a A
 		}
 		if p.State(now, path) == Down {
 			net.downAt = now
+			net.downContactAt = max(net.downContactAt, p.contactAt[path])
 		}
 		net.recovered = net.recovered || a.Recovered[path]
 		if now >= n.deafUntil[id] {
 			n.recordContact(net, id, p.contactAt[path])
 		}
-		if n.recordSample(net, id, p.majority[path]) {
-			hasNewLead = true
-		}
+		hasNewLead := n.recordSample(net, id, p.majority[path])
+		mayHaveNews = mayHaveNews || hasNewLead || net.isDegraded(now)
 		if a.Send != nil {
 			a.Send.MajorityAt[path] = net.majorityAt
 		}
 	}
-	if !hasNewLead && a.Recovered == [2]bool{} {
+	if !mayHaveNews {
 		return nil
 	}
 	return n.update(now, false)
@@ -277,10 +284,10 @@ func (n *Networks) reach(now election.Instant, net *network) Reach {
 	})
 	r := Reach{
 		MajorityAt: net.majorityAt,
-		Degraded:   net.downAt != 0 && now.Sub(net.downAt) < 2*TickInterval,
+		Degraded:   net.isDegraded(now),
 		Recovered:  net.recovered,
 	}
-	r.HasMajority = net.majorityAt != 0 && now.Sub(net.majorityAt) < n.maxGap()
+	r.HasMajority = r.Degraded && now.Sub(net.majorityAt) < n.maxGap() && net.majorityAt.Sub(net.downContactAt) > confirmTime
 	r.NeedsPolling = r.Degraded && net.singlePathAt != 0 && now.Sub(net.singlePathAt) < peerRetention
 	r.CanBeOutvoted = n.voters.MajorityMatches(func(id fsm.InstanceID) bool { return net.contactAt[id] != 0 })
 	for id, l := range net.leads {
@@ -296,5 +303,5 @@ func (n *Networks) reach(now election.Instant, net *network) Reach {
 // differsFrom reports whether r has news other than the passing of time.
 func (r Reach) differsFrom(last Reach) bool {
 	sameFlags := r.CutOff == last.CutOff && r.CanBeOutvoted == last.CanBeOutvoted && r.Degraded == last.Degraded
-	return r.Recovered || !sameFlags || !slices.Equal(r.Ahead, last.Ahead)
+	return r.Recovered || r.HasMajority != last.HasMajority || !sameFlags || !slices.Equal(r.Ahead, last.Ahead)
 }

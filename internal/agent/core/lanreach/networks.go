@@ -9,7 +9,6 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/paths/pathstate"
-	"github.com/quorate/quorate/vipctl/hello"
 )
 
 // This file tracks the two networks of a node with second_network, and which interfaces depend on each.
@@ -132,13 +131,10 @@ func (m *Monitor) networksOn(p *port) (own []*network) {
 	return own
 }
 
-// reachesMajority reports whether a majority of the voters has been reached through the port well after
-// its hellos were last answered. The LAN then works, and only the peers' hellos are missing. The margin
-// covers a node that can only receive, which takes a moment to learn of that.
+// reachesMajority reports whether a majority of the voters is reached through the port although a path
+// has failed. If hellos are missing then, their senders have lost the LAN, whatever their neighbours reply.
 func (m *Monitor) reachesMajority(p *port) bool {
-	return slices.ContainsFunc(m.networksOn(p), func(n *network) bool {
-		return n.Degraded && n.HasMajority && n.MajorityAt.Sub(p.doubtedAt) > hello.Interval
-	})
+	return slices.ContainsFunc(m.networksOn(p), func(n *network) bool { return n.HasMajority })
 }
 
 // majorityLostAt returns when this node last reached a majority on a network of the port that it has

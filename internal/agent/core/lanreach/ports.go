@@ -36,7 +36,7 @@ func (m *Monitor) updatePorts() {
 	for link, hl := range links {
 		p := m.ports[link]
 		if p == nil {
-			p = &port{result: hello.Status{State: hello.Unconfirmed}, resultAt: m.shared.Now, doubtedAt: m.shared.Now}
+			p = &port{result: hello.Status{State: hello.Unconfirmed}, resultAt: m.shared.Now}
 			p.Gen = m.shared.NextGen()
 			p.reachedIndex = m.shared.State.Index // an earlier manual move did not accept a later fault
 			m.ports[link] = p
