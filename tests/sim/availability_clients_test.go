@@ -60,10 +60,15 @@ func randomEpisodes(r *rand.Rand, s availabilitySetup) (episodes []episode) {
 		stopped := f
 		stopped.hosts[r.IntN(s.topology.members())] = hostFaults{dead: true, graceful: true}
 		episodes = append(episodes, episode{{f, untilJudged}})
-		return append(episodes, episode{{stopped, time.Duration(r.Int64N(int64(4 * time.Second)))}, {f, untilJudged}})
+		stoppedFor := handoverTime + time.Duration(r.Int64N(int64(4*time.Second)))
+		return append(episodes, episode{{stopped, stoppedFor}, {f, untilJudged}})
 	}
 	return append(episodes, episode{{f, untilJudged}, {duration: untilUp}})
 }
+
+// handoverTime lets a stopping daemon hand its groups over. If it were killed meanwhile, the jitter of
+// single datagrams would decide the outage, and two runs could not be compared.
+const handoverTime = 200 * time.Millisecond
 
 // addSteadyFault adds a fault of a host or a segment, or a cut. It adds no packet loss, under which
 // even two runs of the same cluster can differ by more than secondNetworkMargin.
