@@ -122,6 +122,12 @@ func (o *availabilityOracle) isExempt(g *watchedGroup) bool {
 	if isMisled && !o.anyMajorityShowsCutOff(g.link, holder) {
 		return true
 	}
+	// A failing owner stays if no healthy host can prove its LAN. Just after a start, such a host can get
+	// the group by chance in either cluster.
+	isProven := func(h *host) bool { return !o.seemsCutOff(g.link, h) }
+	if !isFirstNetwork && o.failsCheck(holder) && !slices.ContainsFunc(o.servers(g), isProven) {
+		return true
+	}
 	// A health check of the gateway is how an operator tells the nodes where the clients are.
 	return !o.failsCheck(holder) && !slices.ContainsFunc(o.servers(g), o.isHealthy)
 }
