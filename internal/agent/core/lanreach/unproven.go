@@ -19,7 +19,8 @@ type proof struct {
 	everReached  bool
 	interrupted  bool // the LAN has been missed for another reason than the wait for the first hellos
 	// missing is true while the LAN is not reached, although another node, reachable or not, has
-	// reported it. recent is true for hello.LostAfter after the LAN has been reached.
+	// reported it. recent is true for hello.LostAfter after the LAN has been reached, unless that was an
+	// ordinary start, after which the groups must keep their routine reports.
 	missing, recent bool
 	// uninformed is true after a start, until the first hellos or the first report of another host.
 	uninformed bool
@@ -42,11 +43,22 @@ func (m *Monitor) updateProof(p *port, state hello.State) (changed bool) {
 	uninformed := state == hello.Unconfirmed && !f.everReached && !m.shared.AnyOtherNode(isKnown)
 	missing := !isReached(state) && m.shared.AnyOtherNode(hasReported)
 	recent := isReached(state) && m.shared.Since(f.reachedSince) < hello.LostAfter && m.shared.AnyOtherNode(hasReported)
-	changed = missing != f.missing || uninformed != f.uninformed || f.interrupted && recent != f.recent
+	recent = recent && (f.interrupted || m.shared.AnyOtherNode(m.ownsGroupWithoutLAN))
+	changed = missing != f.missing || uninformed != f.uninformed || recent != f.recent
 	f.missing = missing
 	f.uninformed = uninformed
 	f.recent = recent
 	return changed
+}
+
+// ownsGroupWithoutLAN reports whether a peer says that it has no LAN for one of its own groups.
+func (m *Monitor) ownsGroupWithoutLAN(n fsm.Node) bool {
+	for name, report := range m.shared.Peer(n.ID).Groups {
+		if report.Unfit == election.UnfitNoLAN && m.shared.GroupOwner(name) == n.ID {
+			return true
+		}
+	}
+	return false
 }
 
 // hasHiddenPeer reports whether a node that has reported the port's LAN now reaches only other nodes.
