@@ -287,7 +287,9 @@ func (n *Networks) reach(now election.Instant, net *network) Reach {
 		Degraded:   net.isDegraded(now),
 		Recovered:  net.recovered,
 	}
-	r.HasMajority = r.Degraded && now.Sub(net.majorityAt) < n.maxGap() && net.majorityAt.Sub(net.downContactAt) > confirmTime
+	// If this node's own port has failed, its last contacts with all voters lie within one renewal or tick.
+	outlastedBy := net.majorityAt.Sub(net.downContactAt)
+	r.HasMajority = r.Degraded && now.Sub(net.majorityAt) < n.maxGap() && outlastedBy > min(n.renew*5/4, confirmTime)
 	r.NeedsPolling = r.Degraded && net.singlePathAt != 0 && now.Sub(net.singlePathAt) < peerRetention
 	r.CanBeOutvoted = n.voters.MajorityMatches(func(id fsm.InstanceID) bool { return net.contactAt[id] != 0 })
 	for id, l := range net.leads {
