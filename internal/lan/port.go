@@ -33,8 +33,9 @@ type Port struct {
 
 	monitor      hello.LANMonitor
 	monitorDueAt election.Instant
-	state        hello.State       // as last reported
-	lastSeq      map[portID]uint32 // of the peers' ports; unlike the loss meter, it outlasts any silence
+	state        hello.State              // as last reported
+	lostAt       election.Instant         // when the state last became hello.Lost; zero once that loss is counted
+	lastFrames   map[portID]numberedFrame // of the peers' ports; unlike the loss meter, it outlasts any silence
 	returns      returnTracker
 
 	loss        lossMeter
@@ -44,6 +45,12 @@ type Port struct {
 	burst burstTest // runs only while the socket is open
 	// When a path between the nodes on this LAN was reported as failed, and when it still worked.
 	pathFailedAt, pathWorkedAt election.Instant
+}
+
+// A numberedFrame records the sequence number and the arrival of a peer's frame.
+type numberedFrame struct {
+	seq uint32
+	at  election.Instant
 }
 
 // Actions lists what the caller of Node.Step must do for one port, in this order.
@@ -94,7 +101,7 @@ func (p *Port) configure(now election.Instant, node core.SetHelloLinks, link cor
 func (p *Port) begin(now election.Instant) {
 	p.monitor.Begin(now)
 	p.state = 0
-	p.lastSeq = map[portID]uint32{}
+	p.lastFrames = map[portID]numberedFrame{}
 }
 
 // newPortID returns an ID that stays the same across restarts, so that the peers' measurements
@@ -180,13 +187,15 @@ func (p *Port) checkMissedHellos(at election.Instant, f lossFrame) {
 	if f.node == p.loss.node || !slices.Contains(p.loss.nodes, f.node) {
 		return
 	}
-	last, known := p.lastSeq[f.port]
-	missed := int32(f.seq-last) - 1
-	if known && missed >= minMissedHellos && p.state == hello.Lost {
+	last, known := p.lastFrames[f.port]
+	missed := int32(f.seq-last.seq) - 1
+	// A neighbour's reply can end the loss before the first frame arrives.
+	if known && missed >= minMissedHellos && p.lostAt > last.at {
+		p.lostAt = 0
 		p.monitor.CountLoss(at)
 	}
-	if known || len(p.lastSeq) < maxMeteredPorts {
-		p.lastSeq[f.port] = f.seq
+	if known || len(p.lastFrames) < maxMeteredPorts {
+		p.lastFrames[f.port] = numberedFrame{f.seq, at}
 	}
 }
 
@@ -307,6 +316,9 @@ func (p *Port) stepMonitor(now election.Instant, do *Actions) {
 	if result.News != nil {
 		p.returns.recordStateChange(p.state, result.News.State)
 		p.state = result.News.State
+		if p.state == hello.Lost {
+			p.lostAt = now
+		}
 		do.Events = append(do.Events, core.HelloResult{
 			Link:        p.config.Link,
 			Gen:         p.config.Gen,
