@@ -114,7 +114,13 @@ func (e *evidence) objectionTo(a fsm.Assign) objection {
 // partition is reachable before its new report has arrived. One that has just started, and so is not
 // ready to vote, has yet to compare its LANs with those of its peers.
 func (c *Controller) hasUninformedTarget(a fsm.Assign) bool {
-	if a.Owner.IsZero() || a.Owner == c.shared.Self.ID || !a.Reason.OwnerKeepsServing() {
+	if a.Owner.IsZero() || a.Owner == c.shared.Self.ID {
+		return false
+	}
+	if a.Reason == fsm.ReasonPreempt { // a node that still takes itself for the owner reports no doubts about its LAN
+		return c.shared.Peer(a.Owner).Applied < c.shared.State.Assignments[a.Group].Epoch
+	}
+	if !a.Reason.OwnerKeepsServing() {
 		return false
 	}
 	isStarting := !c.shared.Peer(a.Owner).Health.VoterReady
