@@ -52,9 +52,7 @@ func outageEnv(seed uint64) Env {
 
 func (w *World) checkOutage(e api.Event, gap time.Duration) {
 	recorded := time.Duration(*e.OutageMS * float64(time.Millisecond))
-	// Two clocks drift apart during the gap, and since the renewals from which their offset is known.
-	drift := time.Duration(2 * w.env.Drift * float64(gap+2*w.env.Leases[0]))
-	if recorded < gap-drift {
+	if recorded < gap-w.driftDuring(gap) {
 		w.violatef("outage of epoch %d (%s) = %v, want at least the true gap of %v", e.Index, e.Reason, recorded, gap)
 	}
 	p := e.Phases
@@ -67,6 +65,12 @@ func (w *World) checkOutage(e api.Event, gap time.Duration) {
 	if math.Abs(sum-*e.OutageMS) > 0.01 {
 		w.violatef("the phases of epoch %d (%s) add up to %v ms, want %v", e.Index, e.Reason, sum, *e.OutageMS)
 	}
+}
+
+// driftDuring returns how far two clocks can drift apart during an outage, and since the renewals from
+// which their offset is known.
+func (w *World) driftDuring(gap time.Duration) time.Duration {
+	return time.Duration(2 * w.env.Drift * float64(gap+2*w.env.Leases[0]))
 }
 
 // forEachSeedAndLevel is like forEachSeed with three hosts, but runs the test at both the oldest and
@@ -101,7 +105,7 @@ func TestOutageWithLateOwner(t *testing.T) {
 		c.Run(3 * time.Second)
 		gap := c.lastOutage()
 		e := c.state(next).LastOwnerChanges()["web"]
-		if got, known := e.Outage(); !known || got < gap-time.Millisecond || got > gap+20*time.Millisecond {
+		if got, known := e.Outage(); !known || got < gap-c.driftDuring(gap) || got > gap+20*time.Millisecond {
 			c.fail("recorded outage = %v (known: %v), want the true gap of %v, or up to 20ms more", got, known, gap)
 		}
 	})
