@@ -2,6 +2,7 @@ package sim
 
 import (
 	"cmp"
+	"time"
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/internal/agent/core"
@@ -51,9 +52,18 @@ func (p *process) startPaths() {
 		located.Links[path].Name = cmp.Or(p.w.env.Networks.linkOf(path), path.String())
 	}
 	p.afterIfAlive(p.w.jitter(0, pathstate.TickInterval), func() {
-		p.post(located)
+		p.postWhenStarted(located)
 		p.tickPaths()
 	})
+}
+
+// postWhenStarted posts an event as soon as the process has an agent. post would drop it until then.
+func (p *process) postWhenStarted(ev core.Event) {
+	if p.agent == nil {
+		p.afterIfAlive(time.Millisecond, func() { p.postWhenStarted(ev) })
+		return
+	}
+	p.post(ev)
 }
 
 // postReach passes news about the networks, which may be nil, to the agent.
