@@ -2,11 +2,13 @@ package lan
 
 import (
 	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/vipctl/hello"
 )
 
-// minReturnInterval is the minimum time between two core.LANReachableAgain events of a port. It is
-// the shortest time between two hellos, so a delayed event needs no wakeup of its own.
+// minReturnInterval is the time within which the returns of a port count as one. After one repair the
+// peers' hellos arrive over a whole interval, and an event for each would use up the core's allowance of
+// repeated announcements. It is the shortest time between two hellos, so a delayed event needs no wakeup.
 const minReturnInterval = hello.Interval - hello.MaxEarlySend
 
 // A returnTracker notices when a LAN, or a path on it, becomes reachable. The port's state alone does
@@ -20,12 +22,10 @@ type returnTracker struct {
 func (r *returnTracker) recordPairing() { r.pending = true }
 
 func (r *returnTracker) recordStateChange(from, to hello.State) {
-	if !isReached(from) && isReached(to) {
+	if !core.IsLANReached(from) && core.IsLANReached(to) {
 		r.pending = true
 	}
 }
-
-func isReached(s hello.State) bool { return s == hello.Reachable || s == hello.HoldDown }
 
 // takeEvent reports whether an event is due, and if so, considers it posted.
 func (r *returnTracker) takeEvent(now election.Instant) bool {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/vipctl/hello"
 )
 
@@ -30,8 +31,9 @@ type proof struct {
 // the result of isUnproven.
 func (m *Monitor) updateProof(p *port, state hello.State) (changed bool) {
 	f := &p.proof
+	reached := core.IsLANReached(state)
 	switch {
-	case !isReached(state):
+	case !reached:
 		f.reachedSince = 0
 		f.interrupted = f.interrupted || f.everReached || state == hello.Lost
 	case f.reachedSince == 0:
@@ -40,25 +42,16 @@ func (m *Monitor) updateProof(p *port, state hello.State) (changed bool) {
 	}
 	hasReported := func(n fsm.Node) bool { return slices.Contains(m.shared.Peer(n.ID).SharedLANs, p.LAN) }
 	isKnown := func(n fsm.Node) bool { return n.Role == fsm.Member && m.shared.Peer(n.ID).ReportedAt != 0 }
+	ownerLacksLAN := func(n fsm.Node) bool { return m.shared.OwnsUnfitGroup(n.ID, election.UnfitNoLAN) }
 	uninformed := state == hello.Unconfirmed && !f.everReached && !m.shared.AnyOtherNode(isKnown)
-	missing := !isReached(state) && m.shared.AnyOtherNode(hasReported)
-	recent := isReached(state) && m.shared.Since(f.reachedSince) < hello.LostAfter && m.shared.AnyOtherNode(hasReported)
-	recent = recent && (f.interrupted || m.shared.AnyOtherNode(m.ownsGroupWithoutLAN))
+	missing := !reached && m.shared.AnyOtherNode(hasReported)
+	recent := reached && m.shared.Since(f.reachedSince) < hello.LostAfter && m.shared.AnyOtherNode(hasReported)
+	recent = recent && (f.interrupted || m.shared.AnyOtherNode(ownerLacksLAN))
 	changed = missing != f.missing || uninformed != f.uninformed || recent != f.recent
 	f.missing = missing
 	f.uninformed = uninformed
 	f.recent = recent
 	return changed
-}
-
-// ownsGroupWithoutLAN reports whether a peer says that it has no LAN for one of its own groups.
-func (m *Monitor) ownsGroupWithoutLAN(n fsm.Node) bool {
-	for name, report := range m.shared.Peer(n.ID).Groups {
-		if report.Unfit == election.UnfitNoLAN && m.shared.GroupOwner(name) == n.ID {
-			return true
-		}
-	}
-	return false
 }
 
 // hasHiddenPeer reports whether a node that has reported the port's LAN now reaches only other nodes.

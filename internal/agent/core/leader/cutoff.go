@@ -1,14 +1,12 @@
 package leader
 
 import (
-	"maps"
 	"slices"
 	"time"
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
-	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 // A node that loses one of two networks stays alive for the voters, so nothing replaces a leader that
@@ -39,36 +37,31 @@ func (c *Controller) maybeAskForLeader() {
 	if c.askedForLeader || s.State.Level < betterContactLevel || !needsLeader {
 		return
 	}
-	for _, id := range s.VoterLog.Last.Voters {
-		reachesLeader := s.Contact(id, s.Leader.ID) != core.NoContact
-		if id != s.Leader.ID && reachesLeader && c.couldLead(id) && s.Peer(id).Applied >= s.State.Index {
-			c.askedForLeader = true
-			s.Emit(core.RequestCampaign{Node: s.State.Nodes[id]})
-			return
-		}
+	reachesLeader := func(id fsm.InstanceID) bool { return s.Contact(id, s.Leader.ID) != core.NoContact }
+	if next, ok := c.findSuccessor(c.isCaughtUp, reachesLeader); ok {
+		c.askedForLeader = true
+		s.Emit(core.RequestCampaign{Node: next})
 	}
 }
 
 // successorOnFirstNetwork returns a voter that is ahead on the first network, if this node, the leader, is
-// cut off from that network and has given a group to a node that may have no other. Contact with that node
-// outlasts the fault by a lease, so a comparison of the contacts would come too late.
+// cut off from that network, and an owner that may have no other has fallen silent without the whole log.
+// Contact with that owner outlasts the fault by a lease, so a comparison of the contacts would come too late.
 func (c *Controller) successorOnFirstNetwork() (fsm.Node, bool) {
 	s := c.shared
 	if !s.FirstNetwork.CutOff || s.State.Level < betterContactLevel {
 		return fsm.Node{}, false
 	}
-	isUnreached := func(a fsm.Assignment) bool {
-		p := s.Peers[a.Owner]
-		return p != nil && p.LatestApplied < a.Epoch && !slices.Contains(s.FirstNetwork.Ahead, a.Owner) &&
-			s.Since(p.ReportedAt) > s.Detector.SilenceTimeout(a.Owner)/2 && s.HasMutualContact(a.Owner)
+	isAhead := func(id fsm.InstanceID) bool { return slices.Contains(s.FirstNetwork.Ahead, id) }
+	isSilentOwner := func(n fsm.Node) bool {
+		p := s.Peer(n.ID)
+		isSilent := s.Since(p.ReportedAt) > s.Detector.SilenceTimeout(n.ID)/2 && s.HasMutualContact(n.ID)
+		return isSilent && !isAhead(n.ID) && s.OwnsAnyGroup(n.ID) && p.LatestApplied < s.State.Index
 	}
-	if !slices.ContainsFunc(slices.Collect(maps.Values(s.State.Assignments)), isUnreached) {
+	if !s.AnyOtherNode(isSilentOwner) {
 		return fsm.Node{}, false
 	}
-	id, ok := slicesx.Find(s.FirstNetwork.Ahead, func(id fsm.InstanceID) bool {
-		return s.VoterLog.Last.Has(id) && c.couldLead(id) && s.Peer(id).Applied >= s.State.Index
-	})
-	return s.State.Nodes[id], ok
+	return c.findSuccessor(c.isCaughtUp, isAhead)
 }
 
 // maybeReplaceCutOffLeader starts or requests an election, once per term, if the leader has given up a
@@ -93,12 +86,11 @@ func (c *Controller) maybeReplaceCutOffLeader() {
 		return
 	}
 	c.stalled.replaced = true
-	for _, id := range s.VoterLog.Last.Voters {
-		// A voter that has the assignment would refuse this node its vote.
-		if id != s.Leader.ID && c.couldLead(id) && s.Peer(id).LatestApplied > s.State.Index {
-			s.Emit(core.RequestCampaign{Node: s.State.Nodes[id]})
-			return
-		}
+	// A voter that has the assignment would refuse this node its vote.
+	hasLongerLog := func(id fsm.InstanceID) bool { return s.Peer(id).LatestApplied > s.State.Index }
+	if next, ok := c.findSuccessor(hasLongerLog); ok {
+		s.Emit(core.RequestCampaign{Node: next})
+		return
 	}
 	s.Log(core.Info, "starting an election: the leader is cut off, and has not reassigned its groups",
 		"leader", s.NodeName(s.Leader.ID))
@@ -109,13 +101,6 @@ func (c *Controller) maybeReplaceCutOffLeader() {
 // LAN of a group that it owns.
 func (c *Controller) leaderOwnsCutOffGroup() bool {
 	s := c.shared
-	if !s.FirstNetwork.Degraded || !s.HasRecentReport(s.Now, s.Leader.ID) {
-		return false
-	}
-	for name, report := range s.Peer(s.Leader.ID).Groups {
-		if report.Unfit == election.UnfitCutOff && s.GroupOwner(name) == s.Leader.ID {
-			return true
-		}
-	}
-	return false
+	return s.FirstNetwork.Degraded && s.HasRecentReport(s.Now, s.Leader.ID) &&
+		s.OwnsUnfitGroup(s.Leader.ID, election.UnfitCutOff)
 }

@@ -105,13 +105,8 @@ func (c *Controller) successorForDemotion() (fsm.Node, bool) {
 	if action, n := c.Members.nextVoteChange(); action != votes.Demote || n.ID != c.shared.Self.ID {
 		return fsm.Node{}, false
 	}
-	for _, id := range c.shared.VoterLog.Last.Voters {
-		if !c.couldLead(id) || c.shared.IsWitness(id) || !c.Members.canVote(id) {
-			continue
-		}
-		if _, losses := c.compareContacts(id); len(losses) == 0 {
-			return c.shared.State.Nodes[id], true
-		}
-	}
-	return fsm.Node{}, false
+	return c.findSuccessor(c.Members.canVote, func(id fsm.InstanceID) bool {
+		_, losses := c.compareContacts(id)
+		return !c.shared.IsWitness(id) && len(losses) == 0
+	})
 }
