@@ -114,17 +114,18 @@ func (e *evidence) objectionTo(a fsm.Assign) objection {
 // partition is reachable before its new report has arrived. One that has just started, and so is not
 // ready to vote, has yet to compare its LANs with those of its peers.
 func (c *Controller) hasUninformedTarget(a fsm.Assign) bool {
-	if a.Owner.IsZero() || a.Owner == c.shared.Self.ID {
+	isPreemption := a.Reason == fsm.ReasonPreempt
+	if a.Owner.IsZero() || a.Owner == c.shared.Self.ID || !isPreemption && !a.Reason.OwnerKeepsServing() {
 		return false
 	}
-	if a.Reason == fsm.ReasonPreempt { // a node that still takes itself for the owner reports no doubts about its LAN
-		return c.shared.Peer(a.Owner).Applied < c.shared.State.Assignments[a.Group].Epoch
+	target := c.shared.Peer(a.Owner)
+	switch {
+	case !c.shared.HasRecentReport(c.shared.Now, a.Owner):
+		return true
+	case isPreemption: // a node that still takes itself for the owner reports no doubts about its LAN
+		return target.Applied < c.shared.State.Assignments[a.Group].Epoch
 	}
-	if !a.Reason.OwnerKeepsServing() {
-		return false
-	}
-	isStarting := !c.shared.Peer(a.Owner).Health.VoterReady
-	return !c.shared.HasRecentReport(c.shared.Now, a.Owner) || a.Reason == fsm.ReasonNoLAN && isStarting
+	return a.Reason == fsm.ReasonNoLAN && !target.Health.VoterReady
 }
 
 // isGainByWeights reports whether a move from an owner with failing weighted health checks is
