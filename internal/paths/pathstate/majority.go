@@ -292,6 +292,11 @@ func (n *Networks) reach(now election.Instant, net *network) Reach {
 	r.HasMajority = r.Degraded && now.Sub(net.majorityAt) < n.maxGap() && outlastedBy > min(n.renew*5/4, confirmTime)
 	r.NeedsPolling = r.Degraded && net.singlePathAt != 0 && now.Sub(net.singlePathAt) < peerRetention
 	r.CanBeOutvoted = n.voters.MajorityMatches(func(id fsm.InstanceID) bool { return net.contactAt[id] != 0 })
+	if !r.Degraded {
+		// No path on this network is worse than its twin. The node lacks a majority for another reason, for
+		// example because it sends no renewals before it has the cluster's state.
+		return r
+	}
 	for id, l := range net.leads {
 		if l.length() >= confirmTime {
 			r.Ahead = append(r.Ahead, id)

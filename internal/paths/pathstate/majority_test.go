@@ -32,6 +32,7 @@ type meshNode struct {
 	peers     map[int]*Peer // only those with two paths
 	networks  *Networks
 	renewedAt map[int]time.Duration
+	isMute    bool          // the node sends path reports, but no renewals
 	reach     Reach         // the latest news about the first network
 	news      int           // how often there was news
 	cutOffAt  time.Duration // when the node was first found cut off; zero if never
@@ -92,7 +93,7 @@ func (m *mesh) stepNode(n *meshNode) {
 		default:
 			m.perform(n, o, p.Expire(now))
 		}
-		if o != n && (m.now+n.phase)%n.renew == 0 {
+		if o != n && !n.isMute && (m.now+n.phase)%n.renew == 0 {
 			m.sendRenewal(n, o)
 		}
 	}
@@ -301,4 +302,16 @@ func TestRelapseNeedsMoreEvidence(t *testing.T) {
 		}
 		m.drops = func(int, int) bool { return false }
 	}
+}
+
+// A restarted node sends no renewals until a leader has given it the cluster's state. Its peers then seem
+// not to receive from it, although both networks work.
+func TestNodeWithoutRenewalsIsNotCutOff(t *testing.T) {
+	forEachMesh(t, func(t *testing.T, _ *rand.Rand, m *mesh) {
+		m.nodes[0].isMute = true
+		m.run(10 * time.Second)
+		m.nodes[0].isMute = false
+		m.run(5 * time.Second)
+		m.wantNoneCutOff(t, nil)
+	})
 }
