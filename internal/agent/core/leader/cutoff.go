@@ -54,9 +54,8 @@ func (c *Controller) successorOnFirstNetwork() (fsm.Node, bool) {
 	}
 	isAhead := func(id fsm.InstanceID) bool { return slices.Contains(s.FirstNetwork.Ahead, id) }
 	isSilentOwner := func(n fsm.Node) bool {
-		p := s.Peer(n.ID)
-		isSilent := s.Since(p.ReportedAt) > s.Detector.SilenceTimeout(n.ID)/2 && s.HasMutualContact(n.ID)
-		return isSilent && !isAhead(n.ID) && s.OwnsAnyGroup(n.ID) && p.LatestApplied < s.State.Index
+		isSilent := c.hasFallenSilent(n.ID) && s.HasMutualContact(n.ID)
+		return isSilent && !isAhead(n.ID) && s.OwnsAnyGroup(n.ID) && s.Peer(n.ID).LatestApplied < s.State.Index
 	}
 	if !s.AnyOtherNode(isSilentOwner) {
 		return fsm.Node{}, false
