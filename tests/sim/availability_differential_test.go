@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/paths/pathstate"
+	"github.com/quorate/quorate/tests/sim/raftmodel"
 )
 
 // This file checks the differential property: for the same faults, a cluster with a second network is
@@ -42,9 +43,26 @@ type downtime struct {
 // A groupResult records how a group got through an episode.
 type groupResult struct {
 	downtime
-	// The indexes of the leader and the holder when the episode began, or -1 if there was none.
-	leader, holder int
-	owner          fsm.InstanceID // at that time, even if it did not hold the VIP
+	start startingPoint
+}
+
+// A startingPoint is the state in which a group began an episode. Two runs are compared only if it is equal.
+type startingPoint struct {
+	leader, holder int            // host indexes, or -1 if there was none
+	owner          fsm.InstanceID // even if it did not hold the VIP
+	// stuck holds the voters whose disk hung before the assignment, so that they cannot confirm its lease.
+	stuck raftmodel.Set
+}
+
+func (o *availabilityOracle) startingPointOf(g *watchedGroup) startingPoint {
+	a := o.newestState().Assignments[g.name]
+	p := startingPoint{leader: slices.Index(o.hosts, o.leader()), holder: slices.Index(o.hosts, o.Holder(g.addr)), owner: a.Owner}
+	for _, h := range o.hosts {
+		if h.hungDisk != nil && o.state(h).Index < a.Epoch {
+			p.stuck = p.stuck.With(h.i)
+		}
+	}
+	return p
 }
 
 // exceedsMargin reports whether the group was down for so long that one network could do better.
@@ -63,9 +81,8 @@ func (r episodeResult) exceedsMargin() bool {
 // play applies the oracle to an episode.
 func (o *availabilityOracle) play(e episode) (result episodeResult) {
 	for i, g := range o.groups {
-		result.groups[i].leader = slices.Index(o.hosts, o.leader())
-		result.groups[i].holder = slices.Index(o.hosts, o.Holder(g.addr))
-		result.groups[i].owner = o.newestState().Assignments[g.name].Owner
+		result.groups[i].start = o.startingPointOf(g)
+		g.episodeHolder = o.Holder(g.addr)
 		g.downtime = downtime{}
 	}
 	for _, p := range e {
@@ -100,11 +117,14 @@ func (o *availabilityOracle) trackDowntime(g *watchedGroup) {
 
 // isExempt reports whether the differential property ignores the current outage.
 func (o *availabilityOracle) isExempt(g *watchedGroup) bool {
+	// A drained host has the group only if it got or kept the group before the drain took effect.
+	isDrained := func(h *host) bool { return o.faults.hosts[h.i].drained }
+	if len(o.servers(g)) == 0 && slices.ContainsFunc(o.members(), isDrained) {
+		return true
+	}
 	holder := o.Holder(g.addr)
 	if holder == nil {
-		// A drained host keeps a group only if the leader knows in time that no other host can take it.
-		isDrained := func(h *host) bool { return o.faults.hosts[h.i].drained }
-		return len(o.servers(g)) == 0 && slices.ContainsFunc(o.members(), isDrained)
+		return false
 	}
 	isFirstNetwork := o.env.Networks.segmentOf(g.link) == firstNetwork
 	if o.cutOffHolder(g) == nil {
@@ -114,6 +134,10 @@ func (o *availabilityOracle) isExempt(g *watchedGroup) bool {
 	// With one network this holder loses its lease, which ends an outage on another LAN by accident.
 	g.mayEndByAccident = g.mayEndByAccident || !isFirstNetwork && !o.hasMajorityOn(pathstate.First, holder)
 	if g.mayEndByAccident {
+		return true
+	}
+	// One network has no more evidence about another LAN, so only an unrelated move would end this outage.
+	if !isFirstNetwork && holder == g.episodeHolder && o.isCutOffUnknowingly(g.link, holder) {
 		return true
 	}
 	// If only the neighbors on the wrong side of a split reply, any cluster moves the group there. The
@@ -134,7 +158,7 @@ func (o *availabilityOracle) isExempt(g *watchedGroup) bool {
 
 // runAndCompare applies the oracle to the episodes, and checks the differential property. It also
 // returns the groups with an outage that it could not compare, because the two clusters began the
-// episode with different owners or leaders, or without a leader.
+// episode at different starting points, or without a leader.
 func (s availabilitySetup) runAndCompare(t *testing.T, seed uint64, trace bool, episodes []episode) (*Chaos, []string) {
 	var with []episodeResult
 	c := s.run(t, seed, trace, func(o *availabilityOracle) {
@@ -169,7 +193,7 @@ func (o *availabilityOracle) compare(layout NetworkLayout, one, two episodeResul
 		without, with := one.groups[i], two.groups[i]
 		switch got := with.total - with.exempt; {
 		case !with.exceedsMargin() || o.hasFailed():
-		case with.leader < 0 || with.leader != without.leader, with.holder != without.holder, with.owner != without.owner:
+		case with.start.leader < 0 || with.start != without.start:
 			skipped = append(skipped, g.name)
 		case got > without.total+secondNetworkMargin:
 			o.reportGroupf(g, "down for %v with %v after [%v], want at most %v more than the %v with one network",
