@@ -38,8 +38,9 @@ func (m *Monitor) updateProof(p *port, state hello.State) (changed bool) {
 		f.interrupted = f.interrupted || f.everReached || state == hello.Lost
 	case f.reachedSince == 0:
 		f.reachedSince = m.shared.Now
-		f.everReached = true
 	}
+	// A majority stands in for the hellos only while a path is down, as it briefly is after a start.
+	f.everReached = f.everReached || core.IsLANReached(p.result.State)
 	hasReported := func(n fsm.Node) bool { return slices.Contains(m.shared.Peer(n.ID).SharedLANs, p.LAN) }
 	isKnown := func(n fsm.Node) bool { return n.Role == fsm.Member && m.shared.Peer(n.ID).ReportedAt != 0 }
 	ownerLacksLAN := func(n fsm.Node) bool { return m.shared.OwnsUnfitGroup(n.ID, election.UnfitNoLAN) }
