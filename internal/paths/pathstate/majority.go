@@ -159,13 +159,23 @@ func (n *Networks) OnRenewal(now election.Instant, r election.Renewal, hasTwoPat
 	case hasTwoPaths && (isUnlisted || age > n.maxGap()):
 		n.deafUntil[r.From] = now.Add(n.maxGap())
 	case hasTwoPaths:
-		delete(n.deafUntil, r.From)
+		n.endDeafness(now, r.From)
 	case n.voters.Has(r.From):
 		n.networks[First].singlePathAt = now
 		if !isUnlisted {
 			n.recordContact(&n.networks[First], r.From, now.Add(-max(age, 0)))
 		}
 	}
+}
+
+// endDeafness records that a peer receives from this node. If it did not before, it had no datagrams to
+// compare, so either path may have failed and recovered without a report.
+func (n *Networks) endDeafness(now election.Instant, id fsm.InstanceID) {
+	if now < n.deafUntil[id] {
+		n.networks[First].recovered = true
+		n.networks[Second].recovered = true
+	}
+	delete(n.deafUntil, id)
 }
 
 // Tick must be called once per TickInterval. It returns the Reach of both networks if one has changed
@@ -262,7 +272,7 @@ func (n *Networks) update(now election.Instant, repeat bool) *[2]Reach {
 	isNews := false
 	for _, path := range Both {
 		net := &n.networks[path]
-		r := n.reach(now, net)
+		r := n.reach(now, net, &n.networks[path.Other()])
 		isNews = isNews || r.differsFrom(net.last) || repeat && r.Degraded
 		if r.CutOff {
 			net.cutOffAt = now
@@ -278,7 +288,7 @@ func (n *Networks) update(now election.Instant, repeat bool) *[2]Reach {
 }
 
 // reach ends the leads of peers that have lost their majority too, and describes the network.
-func (n *Networks) reach(now election.Instant, net *network) Reach {
+func (n *Networks) reach(now election.Instant, net, other *network) Reach {
 	maps.DeleteFunc(net.leads, func(_ fsm.InstanceID, l lead) bool {
 		return now.Sub(l.latest.notBefore) > n.maxGap()+reportTTL
 	})
@@ -292,10 +302,10 @@ func (n *Networks) reach(now election.Instant, net *network) Reach {
 	r.HasMajority = r.Degraded && now.Sub(net.majorityAt) < n.maxGap() && outlastedBy > min(n.renew*5/4, confirmTime)
 	r.NeedsPolling = r.Degraded && net.singlePathAt != 0 && now.Sub(net.singlePathAt) < peerRetention
 	r.CanBeOutvoted = n.voters.MajorityMatches(func(id fsm.InstanceID) bool { return net.contactAt[id] != 0 })
-	if !r.Degraded {
-		// No path on this network is worse than its twin. The node lacks a majority for another reason, for
+	if !r.Degraded && other.majorityAt <= n.missedAt(net) {
+		// This network is no worse than the other. The node lacks a majority for another reason, for
 		// example because it sends no renewals before it has the cluster's state.
-		return r
+		clear(net.leads)
 	}
 	for id, l := range net.leads {
 		if l.length() >= confirmTime {

@@ -113,6 +113,13 @@ func NewPeer(boot election.BootID, lease time.Duration) *Peer {
 
 // OnRenewal records that a lease renewal of the peer has arrived on a path.
 func (p *Peer) OnRenewal(now election.Instant, on Path, stamp election.Timestamp) Actions {
+	a := p.receive(now, on, stamp)
+	p.recordContact(now, on)
+	return a
+}
+
+// receive records that a datagram of the peer has arrived on a path.
+func (p *Peer) receive(now election.Instant, on Path, stamp election.Timestamp) Actions {
 	if p.inbound.isNew(stamp) {
 		p.heardUntil = now.Add(silentAfter)
 	}
@@ -124,35 +131,47 @@ func (p *Peer) OnRenewal(now election.Instant, on Path, stamp election.Timestamp
 	a.Recovered[Second] = a.Recovered[Second] || !wasConfirmed && p.inbound.confirmed
 	if !p.isBehind(on) {
 		p.receivedAt[on] = now
-		if now >= max(p.outboundDownUntil[on], p.unheardUntil[on]) {
-			p.contactAt[on] = now
-		}
 	}
 	return a
+}
+
+// recordContact counts a datagram that has just arrived as contact in both directions, unless the peer
+// has reported that it does not receive on that path.
+func (p *Peer) recordContact(now election.Instant, on Path) {
+	if !p.isBehind(on) && now >= max(p.outboundDownUntil[on], p.unheardUntil[on]) {
+		p.contactAt[on] = now
+	}
 }
 
 // OnReport records that a report of the peer has arrived on a path.
 func (p *Peer) OnReport(now election.Instant, on Path, r Report) Actions {
 	p.recordReport(now, r)
 	needsReply := r.Query && p.inbound.isNew(r.Stamp)
-	a := p.OnRenewal(now, on, r.Stamp)
+	a := p.receive(now, on, r.Stamp)
+	if p.hasRecentEcho(now, r) {
+		p.recordContact(now, on)
+	}
 	if needsReply {
 		a.Send = p.report(now, false)
 	}
 	return a
 }
 
+// hasRecentEcho reports whether a report echoes a recent datagram of this node. If not, the report is
+// delayed or replayed, or the peer receives from this node on neither path.
+func (p *Peer) hasRecentEcho(now election.Instant, r Report) bool {
+	return r.Echo.Boot == p.boot && r.Echo.At > now.Add(-reportTTL)
+}
+
 // recordReport replaces the peer's previous report, unless r is outdated. A path that has just
 // recovered is thus usable at once if the other one fails.
 func (p *Peer) recordReport(now election.Instant, r Report) {
-	// The echo dates the report by this node's clock, so a delayed or replayed report has already
-	// expired.
-	sentAfter := min(r.Echo.At, now)
-	expiresAt := sentAfter.Add(reportTTL)
 	isSuperseded := r.Stamp.Boot == p.lastReport.Boot && r.Stamp.At < p.lastReport.At
-	if r.Echo.Boot != p.boot || now >= expiresAt || isSuperseded {
+	if !p.hasRecentEcho(now, r) || isSuperseded {
 		return
 	}
+	sentAfter := min(r.Echo.At, now) // the echo dates the report by this node's clock
+	expiresAt := sentAfter.Add(reportTTL)
 	p.lastReport = r.Stamp
 	for _, path := range Both {
 		p.outboundDownUntil[path] = 0
