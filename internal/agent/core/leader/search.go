@@ -84,7 +84,7 @@ func (s *leaderSearch) Tick() {
 		return
 	}
 	id, f := s.nextFollower()
-	if f == nil || s.askedAt != 0 && s.shared.Since(s.askedAt) < retryDelay(s.shared.Since(f.since)) {
+	if f == nil || s.askedAt != 0 && s.shared.Since(s.askedAt) < s.retryDelay(f) {
 		return
 	}
 	s.askedAt = s.shared.Now
@@ -99,9 +99,15 @@ func (s *leaderSearch) Tick() {
 	s.shared.Emit(core.RequestCampaign{Node: fsm.Node{ID: id, Name: id.Short()}})
 }
 
-// retryDelay returns the pause after a request that caused no election, for example because a firewall
-// blocks TCP. It grows with the time waited, because each campaign raises this node's own term.
-func retryDelay(waited time.Duration) time.Duration { return max(leaderSearchDelay, waited/16) }
+// retryDelay returns the pause between a request that caused no election, for example because a firewall
+// blocks TCP, and the next one to f. It is short until each follower has been asked once. Then it grows
+// with the time waited, because each campaign raises this node's own term.
+func (s *leaderSearch) retryDelay(f *follower) time.Duration {
+	if f.askedAt == 0 {
+		return time.Second
+	}
+	return max(leaderSearchDelay, s.shared.Since(f.since)/16)
+}
 
 // nextFollower returns the follower that was asked longest ago, of those that can help, or nil.
 func (s *leaderSearch) nextFollower() (nextID fsm.InstanceID, next *follower) {
