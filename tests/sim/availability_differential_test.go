@@ -136,8 +136,10 @@ func (o *availabilityOracle) isExempt(g *watchedGroup) bool {
 	if g.mayEndByAccident {
 		return true
 	}
-	// One network has no more evidence about another LAN, so only an unrelated move would end this outage.
-	if !isFirstNetwork && holder == g.episodeHolder && o.isCutOffUnknowingly(g.link, holder) {
+	// One network has no more evidence about another LAN. Unless the cluster has chosen to leave another
+	// holder, only chance decides which of the two has this outage.
+	hadNoChoice := holder == g.episodeHolder || o.newestState().Assignments[g.name].Reason == fsm.ReasonLost
+	if !isFirstNetwork && hadNoChoice && o.isCutOffUnknowingly(g.link, holder) {
 		return true
 	}
 	// If only the neighbors on the wrong side of a split reply, any cluster moves the group there. The

@@ -105,9 +105,15 @@ func (o *availabilityOracle) hasMajorityOn(path pathstate.Path, h *host) bool {
 }
 
 // canExchangeRenewals reports whether two hosts have a loss-free path, and both send renewals. A daemon
-// whose disk has hung since its start never learns the cluster's state, and sends none.
+// that starts while its own disk hangs, or those of a majority, never learns the cluster's state, and sends none.
 func (o *availabilityOracle) canExchangeRenewals(a, b *host) bool {
-	isMute := func(h *host) bool { return h.hungDisk != nil && !o.state(h).Formed() }
+	hung := 0
+	for _, h := range o.hosts {
+		if h.hungDisk != nil {
+			hung++
+		}
+	}
+	isMute := func(h *host) bool { return (h.hungDisk != nil || hung > numVoters/2) && !o.state(h).Formed() }
 	return o.injected.isLossFree(a.i, b.i) && !isMute(a) && !isMute(b)
 }
 

@@ -61,6 +61,20 @@ func (w *World) faultBetween(f *faultSet, path pathstate.Path, a, b *host) netwo
 	return f.networks[path]
 }
 
+// areCrossed reports whether each network passes only one direction between a, which may be nil, and b. They
+// then exchange datagrams, but cannot connect.
+func (w *World) areCrossed(f *faultSet, a, b *host) bool {
+	if a == nil || a == b || w.isCutOnAllNetworks(f, a, b) || w.isCutOnAllNetworks(f, b, a) {
+		return false
+	}
+	for _, path := range a.pathsTo(b) {
+		if n := w.faultBetween(f, path, a, b); !n.affectsEitherWay(a.i, b.i) || !n.dropsAll() {
+			return false
+		}
+	}
+	return true
+}
+
 func (w *World) isCutOnAllNetworks(f *faultSet, from, to *host) bool {
 	for _, path := range from.pathsTo(to) {
 		if n := w.faultBetween(f, path, from, to); !n.affects(from.i, to.i) || !n.dropsAll() {
