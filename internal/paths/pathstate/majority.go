@@ -298,7 +298,8 @@ func (n *Networks) reach(now election.Instant, net, other *network) Reach {
 		Recovered:  net.recovered,
 	}
 	// If this node's own port has failed, its last contacts with all voters lie within one renewal or tick.
-	outlastedBy := net.majorityAt.Sub(net.downContactAt)
+	// After a start, the peers need as long to report that they do not receive from it.
+	outlastedBy := net.majorityAt.Sub(max(net.downContactAt, net.watchedSince))
 	r.HasMajority = r.Degraded && now.Sub(net.majorityAt) < n.maxGap() && outlastedBy > min(n.renew*5/4, confirmTime)
 	r.NeedsPolling = r.Degraded && net.singlePathAt != 0 && now.Sub(net.singlePathAt) < peerRetention
 	r.CanBeOutvoted = n.voters.MajorityMatches(func(id fsm.InstanceID) bool { return net.contactAt[id] != 0 })
