@@ -105,16 +105,9 @@ func (o *availabilityOracle) hasMajorityOn(path pathstate.Path, h *host) bool {
 }
 
 // canExchangeRenewals reports whether two hosts have a loss-free path, and both send renewals. A daemon
-// that starts while its own disk hangs, or those of a majority, never learns the cluster's state, and sends none.
+// sends none until a leader has given it the cluster's state, which a hung disk can prevent.
 func (o *availabilityOracle) canExchangeRenewals(a, b *host) bool {
-	hung := 0
-	for _, h := range o.hosts {
-		if h.hungDisk != nil {
-			hung++
-		}
-	}
-	isMute := func(h *host) bool { return (h.hungDisk != nil || hung > numVoters/2) && !o.state(h).Formed() }
-	return o.injected.isLossFree(a.i, b.i) && !isMute(a) && !isMute(b)
+	return o.injected.isLossFree(a.i, b.i) && o.state(a).Formed() && o.state(b).Formed()
 }
 
 // hellosShowCutOff reports whether a host gets no reply at all on a client LAN, and is in contact with
@@ -142,7 +135,9 @@ func (o *availabilityOracle) getsReplies(link string, h *host) bool {
 // reaches the client cannot tell that from a fault of its own.
 func (o *availabilityOracle) seemsCutOff(link string, h *host) bool {
 	path, isNetwork := o.env.Networks.pathOf(link)
-	seesMajority := isNetwork && h.hasSecondNetwork() && o.hasMajorityOn(path, h)
+	// A majority replaces the hellos only while a path is down, which takes two hosts with both networks.
+	lacksPaths := func(m *host) bool { return !m.hasSecondNetwork() }
+	seesMajority := isNetwork && !slices.ContainsFunc(o.members(), lacksPaths) && o.hasMajorityOn(path, h)
 	return !o.lanOf(link).dropsHellos && !o.getsReplies(link, h) && !seesMajority
 }
 
