@@ -61,18 +61,16 @@ func (w *World) faultBetween(f *faultSet, path pathstate.Path, a, b *host) netwo
 	return f.networks[path]
 }
 
-// areCrossed reports whether each network passes only one direction between a, which may be nil, and b. They
-// then exchange datagrams, but cannot connect.
-func (w *World) areCrossed(f *faultSet, a, b *host) bool {
-	if a == nil || a == b || w.isCutOnAllNetworks(f, a, b) || w.isCutOnAllNetworks(f, b, a) {
-		return false
-	}
-	for _, path := range a.pathsTo(b) {
-		if n := w.faultBetween(f, path, a, b); !n.affectsEitherWay(a.i, b.i) || !n.dropsAll() {
-			return false
-		}
-	}
-	return true
+// areCrossed reports whether the two networks pass opposite directions between hosts a and b, and only
+// those. The hosts then exchange datagrams, but cannot connect.
+func (f *faultSet) areCrossed(a, b int) bool {
+	dropsOnly := func(n networkFault, from, to int) bool { return n.dropsAll() && n.affects(from, to) && !n.affects(to, from) }
+	first, second := f.networks[firstNetwork], f.networks[secondNetwork]
+	return dropsOnly(first, a, b) && dropsOnly(second, b, a) || dropsOnly(first, b, a) && dropsOnly(second, a, b)
+}
+
+func (f *faultSet) hasCrossedHosts() bool {
+	return f.areCrossed(0, 1) || f.areCrossed(0, 2) || f.areCrossed(1, 2)
 }
 
 func (w *World) isCutOnAllNetworks(f *faultSet, from, to *host) bool {
