@@ -97,6 +97,10 @@ type Peer struct {
 	// unheardUntil is when the peer's report expires that it has never received on a path. After a
 	// restart, the peer does not report the second path as failed until it has worked once.
 	unheardUntil [2]election.Instant
+	// sparse is the argument of the last Tick. Until exactUntil, the peer's reports are frequent enough to
+	// be the only evidence of contact. Sparse renewals would show too late that the peer receives nothing.
+	sparse     bool
+	exactUntil election.Instant
 
 	// The conclusions, which only conclude updates.
 	down          [2]bool
@@ -136,9 +140,9 @@ func (p *Peer) receive(now election.Instant, on Path, stamp election.Timestamp) 
 }
 
 // recordContact counts a datagram that has just arrived as contact in both directions, unless the peer
-// has reported that it does not receive on that path.
+// has reported that it does not receive on that path, or reports exactly what it receives.
 func (p *Peer) recordContact(now election.Instant, on Path) {
-	if !p.isBehind(on) && now >= max(p.outboundDownUntil[on], p.unheardUntil[on]) {
+	if !p.isBehind(on) && now >= max(p.outboundDownUntil[on], p.unheardUntil[on], p.exactUntil) {
 		p.contactAt[on] = now
 	}
 }
@@ -148,6 +152,9 @@ func (p *Peer) OnReport(now election.Instant, on Path, r Report) Actions {
 	p.recordReport(now, r)
 	needsReply := r.Query && p.inbound.isNew(r.Stamp)
 	a := p.receive(now, on, r.Stamp)
+	if p.sparse && r.Received != [2]election.Instant{} { // released nodes do not report it
+		p.exactUntil = now.Add(2 * TickInterval)
+	}
 	if p.hasRecentEcho(now, r) {
 		p.recordContact(now, on)
 	}
@@ -233,6 +240,7 @@ func IsSparse(renew time.Duration, voters election.VoterSet, self, peer fsm.Inst
 // Tick queries the peer while its second address is unconfirmed or a path has failed. If sparse, the
 // result of IsSparse, is true, Reports also fill the gaps between the renewals.
 func (p *Peer) Tick(now election.Instant, sparse bool) Actions {
+	p.sparse = sparse
 	a := p.Expire(now) // in case the caller's timer has fired early by the lease clock
 	// A peer stops reporting when a path has recovered, so only a query shows that without delay.
 	inDoubt := !p.inbound.confirmed || p.down != [2]bool{}
