@@ -23,7 +23,8 @@ type proof struct {
 	// reported it. recent is true for hello.LostAfter after the LAN has been reached, unless that was an
 	// ordinary start, after which the groups must keep their routine reports.
 	missing, recent bool
-	// uninformed is true after a start, until the first hellos or the first report of another host.
+	// uninformed is true after a start, until the first hellos arrive or are overdue. On a LAN that is not
+	// one of two networks, it ends with the first report of another host, because no majority can be lost there.
 	uninformed bool
 }
 
@@ -44,7 +45,8 @@ func (m *Monitor) updateProof(p *port, state hello.State) (changed bool) {
 	hasReported := func(n fsm.Node) bool { return slices.Contains(m.shared.Peer(n.ID).SharedLANs, p.LAN) }
 	isKnown := func(n fsm.Node) bool { return n.Role == fsm.Member && m.shared.Peer(n.ID).ReportedAt != 0 }
 	ownerLacksLAN := func(n fsm.Node) bool { return m.shared.OwnsUnfitGroup(n.ID, election.UnfitNoLAN) }
-	uninformed := state == hello.Unconfirmed && !f.everReached && !m.shared.AnyOtherNode(isKnown)
+	awaitsEvidence := !m.shared.AnyOtherNode(isKnown) || len(m.networksOf(p)) > 0
+	uninformed := state == hello.Unconfirmed && !f.everReached && awaitsEvidence
 	missing := !reached && m.shared.AnyOtherNode(hasReported)
 	recent := reached && m.shared.Since(f.reachedSince) < hello.LostAfter && m.shared.AnyOtherNode(hasReported)
 	recent = recent && (f.interrupted || m.shared.AnyOtherNode(ownerLacksLAN))
