@@ -54,7 +54,7 @@ func (c *Controller) successorOnFirstNetwork() (fsm.Node, bool) {
 	}
 	isAhead := func(id fsm.InstanceID) bool { return slices.Contains(s.FirstNetwork.Ahead, id) }
 	isSilentOwner := func(n fsm.Node) bool {
-		isSilent := c.hasFallenSilent(n.ID) && s.HasMutualContact(n.ID)
+		isSilent := c.isLosingContact(n.ID) && s.HasMutualContact(n.ID)
 		return isSilent && !isAhead(n.ID) && s.OwnsAnyGroup(n.ID) && s.Peer(n.ID).LatestApplied < s.State.Index
 	}
 	if !s.AnyOtherNode(isSilentOwner) {
