@@ -64,7 +64,9 @@ func (w *World) faultBetween(f *faultSet, path pathstate.Path, a, b *host) netwo
 // areCrossed reports whether the two networks pass opposite directions between hosts a and b, and only
 // those. The hosts then exchange datagrams, but cannot connect.
 func (f *faultSet) areCrossed(a, b int) bool {
-	dropsOnly := func(n networkFault, from, to int) bool { return n.dropsAll() && n.affects(from, to) && !n.affects(to, from) }
+	dropsOnly := func(n networkFault, from, to int) bool {
+		return n.dropsAll() && n.affects(from, to) && !n.affects(to, from)
+	}
 	first, second := f.networks[firstNetwork], f.networks[secondNetwork]
 	return dropsOnly(first, a, b) && dropsOnly(second, b, a) || dropsOnly(first, b, a) && dropsOnly(second, a, b)
 }
