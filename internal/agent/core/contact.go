@@ -1,6 +1,8 @@
 package core
 
 import (
+	"time"
+
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 )
@@ -30,6 +32,13 @@ func (s *NodeState) Contact(a, b fsm.InstanceID) Contact {
 // HasMutualContact reports whether renewals pass in both directions between this node and another.
 func (s *NodeState) HasMutualContact(id fsm.InstanceID) bool {
 	return s.Contact(s.Self.ID, id) == MutualContact
+}
+
+// HasContactWithin reports whether a peer's last report is younger than maxAge, and shows that the peer had
+// received from this node within that time. It can notice a fault sooner than the failure detector.
+func (s *NodeState) HasContactWithin(id fsm.InstanceID, maxAge time.Duration) bool {
+	p := s.Peer(id)
+	return s.Since(p.ReportedAt) < maxAge && p.SinceLastFromUs < maxAge
 }
 
 // IsIsolated reports whether this node can get no lease, because the voters that it receives from, and that
