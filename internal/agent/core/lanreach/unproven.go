@@ -45,8 +45,8 @@ func (m *Monitor) updateProof(p *port, state hello.State) (changed bool) {
 	hasReported := func(n fsm.Node) bool { return slices.Contains(m.shared.Peer(n.ID).SharedLANs, p.LAN) }
 	isKnown := func(n fsm.Node) bool { return n.Role == fsm.Member && m.shared.Peer(n.ID).ReportedAt != 0 }
 	ownerLacksLAN := func(n fsm.Node) bool { return m.shared.OwnsUnfitGroup(n.ID, election.UnfitNoLAN) }
-	awaitsEvidence := !m.shared.AnyOtherNode(isKnown) || len(m.networksOf(p)) > 0
-	uninformed := state == hello.Unconfirmed && !f.everReached && awaitsEvidence
+	isStarting := state == hello.Unconfirmed && !f.everReached
+	uninformed := isStarting && (len(m.networksOf(p)) > 0 || !m.shared.AnyOtherNode(isKnown))
 	missing := !reached && m.shared.AnyOtherNode(hasReported)
 	recent := reached && m.shared.Since(f.reachedSince) < hello.LostAfter && m.shared.AnyOtherNode(hasReported)
 	recent = recent && (f.interrupted || m.shared.AnyOtherNode(ownerLacksLAN))
