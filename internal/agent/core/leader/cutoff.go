@@ -45,8 +45,8 @@ func (c *Controller) maybeAskForLeader() {
 }
 
 // successorOnFirstNetwork returns a voter that is ahead on the first network, if this node, the leader, is
-// cut off from that network, and an owner that may have no other has fallen silent without the whole log.
-// Contact with that owner outlasts the fault by a lease, so a comparison of the contacts would come too late.
+// cut off from that network and is losing contact with an owner whose Raft log lags. That owner may have no
+// second network. The failure detector needs a whole lease, so betterConnectedVoter would react too late.
 func (c *Controller) successorOnFirstNetwork() (fsm.Node, bool) {
 	s := c.shared
 	if !s.FirstNetwork.CutOff || s.State.Level < betterContactLevel {
