@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -38,6 +39,7 @@ func TestAmbush(t *testing.T) {
 			for i := range runs {
 				seed := *chaosFirst + uint64(i)
 				a, ok := runAmbush(m, seed, false)
+				a.decisions.Save(t, seed, fmt.Sprintf("go test ./tests/sim -v -seeds 1 -first %d", seed))
 				if ok {
 					played++
 				}

@@ -76,6 +76,7 @@ func TestSharedWitness(t *testing.T) { manyRuns(t, (numSeeds()+7)/8, RunSharedWi
 func manyRuns(t *testing.T, runs int, run func(seed uint64, trace bool) *Chaos) {
 	if *chaosSeed >= 0 {
 		c := run(uint64(*chaosSeed), true)
+		c.saveDecisions(t, uint64(*chaosSeed))
 		for _, line := range c.Trace() {
 			t.Log(line)
 		}
@@ -102,6 +103,7 @@ func manyRuns(t *testing.T, runs int, run func(seed uint64, trace bool) *Chaos) 
 			for i := next.Add(1) - 1; i < uint64(len(seeds)); i = next.Add(1) - 1 {
 				seed := seeds[i]
 				c := run(seed, false)
+				c.saveDecisions(t, seed)
 				mu.Lock()
 				worst = max(worst, c.SettleTime)
 				if failure := c.Failure(); failure != "" {
@@ -115,6 +117,18 @@ func manyRuns(t *testing.T, runs int, run func(seed uint64, trace bool) *Chaos) 
 	}
 	all.Wait()
 	t.Logf("%d runs, %d failed; the slowest settled %v after the faults ended", len(seeds), failed, worst)
+}
+
+// saveDecisions saves the decisions of one run of manyRuns, if the flag -decisions asks for them.
+func (c *Chaos) saveDecisions(t *testing.T, seed uint64) {
+	if c.decisions != nil {
+		c.decisions.Save(t, seed, fmt.Sprintf("go test ./tests/sim -v -seed %d", seed))
+	}
+}
+
+// replayAll returns the command that repeats a test that ignores the flag -seed.
+func replayAll() string {
+	return fmt.Sprintf("go test ./tests/sim -v -seeds %d -first %d", numSeeds(), *chaosFirst)
 }
 
 // recordedSeeds returns the seeds that a test runs in addition to its usual ones: those that detect

@@ -139,6 +139,7 @@ func (w *World) Holder(a int) *host {
 func (w *World) checkEpochs(h *host, applied raftmodel.Applied) {
 	if newest := w.monitor.newestState; newest == nil || applied.State.Index > newest.Index {
 		w.monitor.newestState = applied.State
+		w.decisions.Committed(w.now, applied.State)
 	}
 	for _, g := range applied.State.Document.Groups {
 		e := applied.State.Assignments[g.Name].Epoch

@@ -26,8 +26,7 @@ type Story struct{ *World }
 
 // Play runs the story in text and returns its trace. It returns an error if a line is invalid, an
 // expectation fails or a safety violation occurs.
-func Play(text string) (trace string, err error) {
-	s := &Story{}
+func (s *Story) Play(text string) (trace string, err error) {
 	for i, line := range strings.Split(text, "\n") {
 		words := strings.Fields(line)
 		if len(words) == 0 || words[0][0] == '#' {

@@ -19,8 +19,12 @@ func TestStories(t *testing.T) {
 	for _, file := range files {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) {
 			t.Parallel()
-			if trace, err := Play(string(must.Get(os.ReadFile(file))(t))); err != nil {
+			var s Story
+			if trace, err := s.Play(string(must.Get(os.ReadFile(file))(t))); err != nil {
 				t.Errorf("%s failed: %v\ntrace:\n%s", file, err, trace)
+			}
+			if s.World != nil {
+				s.decisions.Save(t, 1, "go test ./tests/sim -v")
 			}
 		})
 	}
