@@ -3,12 +3,10 @@ package fsm
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
@@ -43,44 +41,65 @@ type Candidate struct {
 	Unfit []string `json:"unfit,omitempty"`
 }
 
-// Explain describes why the group is on its current node, given the view v, and which events would
-// move it. If the group does not exist, the error matches ErrUnknown.
-func Explain(s *State, v PlacementView, group string) (Explanation, error) {
+// ExplainMoves describes how the nodes rank for a group in the view v, and which rules would move
+// the group. moves are the moves that the leader makes. The caller adds why a node is ineligible and
+// what would happen if the owner failed, because both take more knowledge than a view has. If the
+// group does not exist, the error matches ErrUnknown.
+func ExplainMoves(s *State, v PlacementView, group string, moves []Assign) (Explanation, error) {
+	x, err := newExplainer(s, v, group, moves)
+	if err != nil {
+		return Explanation{}, err
+	}
+	return x.explain(), nil
+}
+
+// An explainer describes one group in the current placement, before any planned move.
+type explainer struct {
+	*plan
+	group    int   // index into plan.groups
+	unit     *unit // the groups that are placed together with this one
+	proposed []Assign
+}
+
+func newExplainer(s *State, v PlacementView, group string, moves []Assign) (*explainer, error) {
 	i := slices.IndexFunc(s.Document.Groups, func(g Group) bool { return g.Name == group })
 	if i < 0 {
-		return Explanation{}, UnknownGroup(s.Document, group)
+		return nil, UnknownGroup(s.Document, group)
 	}
-	a := s.Assignments[group]
-	g := &s.Document.Groups[i]
-	e := Explanation{Group: group, Placement: g.placement().String(), Owner: displayName(s, a.Owner), Epoch: a.Epoch}
+	x := &explainer{plan: newPlan(s, v), group: i, proposed: moves}
+	for unitIndex := range x.units {
+		u := &x.units[unitIndex]
+		if u.node = x.currentNode(u); u.node != noNode {
+			u.manual = x.wasMovedManually(u, u.node)
+			x.load[u.node] += x.spreadWeight(u)
+		}
+		if slices.Contains(u.members, i) {
+			x.unit = u
+		}
+	}
+	return x, nil
+}
+
+func (x *explainer) explain() Explanation {
+	g := &x.groups[x.group]
+	a := x.assignment(x.group)
+	e := Explanation{Group: g.Name, Placement: g.placement().String(), Owner: displayName(x.state, a.Owner), Epoch: a.Epoch}
 	if a.Epoch != 0 {
 		e.Reason = a.Reason.String()
 	}
-	if change, ok := s.OwnerChange(group, a.Epoch); ok {
-		e.Cause = s.ExplainCause(change)
+	if change, ok := x.state.OwnerChange(g.Name, a.Epoch); ok {
+		e.Cause = x.state.ExplainCause(change)
 	}
-	p := newPlan(s, v)
-	var u *unit                      // the set of groups that are placed together with this one
-	for unitIndex := range p.units { // start from the current placement, before any planned move
-		cur := &p.units[unitIndex]
-		if cur.node = p.currentNode(cur); cur.node != noNode {
-			cur.manual = p.wasMovedManually(cur, cur.node)
-			p.load[cur.node] += p.spreadWeight(cur)
-		}
-		if slices.Contains(cur.members, i) {
-			u = cur
-		}
-	}
-	together := slices.Clone(u.members)
-	// Add the groups that should share a node with those in u, but are currently placed separately.
-	for _, sibling := range u.siblings {
-		together = append(together, p.units[sibling].members...)
+	together := slices.Clone(x.unit.members)
+	// Add the groups that should share a node with these, but are currently placed separately.
+	for _, sibling := range x.unit.siblings {
+		together = append(together, x.units[sibling].members...)
 	}
 	slices.Sort(together)
-	e.Together = p.groupNames(slices.DeleteFunc(together, func(other int) bool { return other == i }))
-	e.Candidates = p.candidates(u, g)
-	e.Next = p.describeNext(u, i)
-	return e, nil
+	e.Together = x.groupNames(slices.DeleteFunc(together, func(other int) bool { return other == x.group }))
+	e.Candidates = x.candidates(x.unit, g)
+	e.Next = x.describeNext()
+	return e
 }
 
 func (p *plan) candidates(u *unit, g *Group) []Candidate {
@@ -102,96 +121,81 @@ func (p *plan) candidates(u *unit, g *Group) []Candidate {
 			Name:  p.nodes[c.node].Name,
 			Score: score(g, p.nodes[c.node], p.nodeViews[c.node]),
 			Fit:   c.penalty <= penaltyFailedOpen,
-			Why:   p.describeNode(u, g, c),
+			Why:   p.describeRank(u, g, c.node),
 		}
 	})
 }
 
-// describeNode returns the arguments for and against placing g on the node ranked by c.
-func (p *plan) describeNode(u *unit, g *Group, c nodeRank) []string {
-	node := p.nodes[c.node]
-	nodeView := p.nodeViews[c.node]
-	notes := []string{}
-	addIf := func(when bool, format string, args ...any) {
-		if when {
-			notes = append(notes, fmt.Sprintf(format, args...))
-		}
+// notes collects the arguments for and against a node.
+type notes []string
+
+func (n *notes) addIf(when bool, format string, args ...any) {
+	if when {
+		*n = append(*n, fmt.Sprintf(format, args...))
 	}
-	addIf(p.state.Assignments[g.Name].Owner == node.ID, "owns the group")
-	if node.Role != Member {
-		return append(notes, fmt.Sprintf("is a %s and never holds a VIP", node.Role))
-	}
-	addIf(!nodeView.Alive, "is unreachable from a majority of voters")
-	addIf(nodeView.Stopping, "is stopping")
-	addIf(p.state.Drained[node.ID], "is drained")
-	for _, m := range u.members {
-		name := p.groups[m].Name
-		subject := "this group"
-		if name != g.Name {
-			subject = name + " (which moves with this group)"
-		}
-		cause := humanize.Prefixed(": ", nodeView.Cause[name])
-		addIf(p.groups[m].priority(node.Name) == 0, "has priority 0 for %s and is excluded", subject)
-		addIf(nodeView.Unfit[name], "is ineligible for %s%s", subject, cause)
-		addIf(nodeView.Failing[name] && !nodeView.NoAdverts[name], "fails a health check for %s%s", subject, cause)
-		addIf(p.isExcludedByRole(m, c.node), "is excluded until its role check for %s is known to pass", subject)
-		addIf(p.attempts[groupOnNode{m, c.node}], "gets one attempt despite its backoff, because %s lost its owner",
-			subject)
-		addIf(nodeView.NoAdverts[name], "cannot advertise %s%s", subject, cause)
-		addIf(nodeView.NoLAN[name], "cannot reach the LAN of %s, although other nodes can", subject)
-		addIf(nodeView.Unproven[name], "failed an owner-only health check when it last held %s, so it does not preempt",
-			subject)
-		addIf(nodeView.Overdue[name], "did not bring up %s in time", subject)
-	}
-	addIf(c.failedOpens > 0, "failed to bring up the group %d×", c.failedOpens)
-	for _, i := range u.apart {
-		r := &p.units[i]
-		addIf(r.node == c.node, "owns %s, which must be apart from this group", p.unitName(r))
-	}
-	adjust := nodeView.Adjust[g.Name]
-	addIf(adjust != 0, "has priority %d, adjusted by %+d for health checks and tracked interfaces",
-		g.priority(node.Name), adjust)
-	addIf(p.policyGroup(u).placement() == PlacementSpread, "has a load of %d", p.load[c.node])
-	addIf(g.placement() == PlacementLeader && node.ID == p.view.Leader, "is the Raft leader")
-	eligibleFor, ok := nodeView.FitFor[g.Name]
-	addIf(ok && eligibleFor < g.Preempt.Delay, "has been eligible for %s of the %s preempt delay",
-		eligibleFor.Round(time.Second), g.Preempt.Delay)
-	return notes
 }
 
-// describeNext describes the move that Place is about to make for a group, or else the events that
-// would cause one.
-func (p *plan) describeNext(u *unit, group int) []string {
-	g := &p.groups[group]
-	if reason := p.state.WaitReason(g); reason != "" {
-		return []string{reason}
+// describeRank returns the facts by which node n ranks as the owner of g.
+func (p *plan) describeRank(u *unit, g *Group, n int) []string {
+	node := p.nodes[n]
+	nodeView := p.nodeViews[n]
+	out := notes{}
+	if node.Role != Member {
+		return out
 	}
-	plan := Place(p.state, p.view)
-	if a, ok := findAssign(plan, g.Name); ok {
-		if a.Owner.IsZero() {
-			return []string{"the VIPs are being taken down: no node passes the health checks, and when_all_fail is release"}
-		}
-		return []string{fmt.Sprintf("the group is moving to %s: %s",
-			displayName(p.state, a.Owner), reasonDescriptions[a.Reason])}
+	for _, m := range u.members {
+		out.addIf(p.attempts[groupOnNode{m, n}], "gets one attempt despite its backoff, because %s lost its owner",
+			p.groups[m].Name)
 	}
-	if p.isWaitingForRole(group) {
-		return []string{p.describeWaitForRole(group)}
+	for _, i := range u.apart {
+		r := &p.units[i]
+		out.addIf(r.node == n, "owns %s, which must be apart from this group", p.unitName(r))
 	}
-	if p.assignment(group).Owner.IsZero() {
-		return []string{"no node is eligible; the group will go to the first node that becomes eligible"}
+	adjust := nodeView.Adjust[g.Name]
+	out.addIf(adjust != 0, "has priority %d, adjusted by %+d for health checks and tracked interfaces",
+		g.priority(node.Name), adjust)
+	out.addIf(p.policyGroup(u).placement() == PlacementSpread, "has a load of %d", p.load[n])
+	out.addIf(g.placement() == PlacementLeader && node.ID == p.view.Leader, "is the Raft leader")
+	eligibleFor, ok := nodeView.FitFor[g.Name]
+	out.addIf(ok && eligibleFor < g.Preempt.Delay, "has been eligible for %s of the %s preempt delay",
+		eligibleFor.Round(time.Second), g.Preempt.Delay)
+	return out
+}
+
+// describeNext describes the move that the group is about to make, or else the rules that would
+// cause one.
+func (x *explainer) describeNext() []string {
+	if text := x.describeTransition(); text != "" {
+		return []string{text}
 	}
-	first := p.describeFailover(g)
-	if reason := p.exclusionReason(group, p.owner(group)); reason != 0 {
-		first = fmt.Sprintf("the group should move (%s), but stays until another node is eligible: %s",
-			reason, reasonDescriptions[reason])
+	var out notes
+	reason := x.exclusionReason(x.group, x.owner(x.group))
+	out.addIf(reason != 0, "the group should move (%s), but stays until another node is eligible: %s",
+		reason, reasonDescriptions[reason])
+	out.addIf(len(x.unit.siblings) > 0, "the groups that must be together are split, because every node is "+
+		"ineligible for one of them or recently failed to bring it up; they will be reunited as soon as one node can "+
+		"own them all")
+	return slices.Concat(out, x.describePolicy(x.unit, &x.groups[x.group]), x.describeConflicts(x.unit, x.proposed))
+}
+
+// describeTransition describes a group that is moving or waits for an owner. It returns "" for any
+// other group.
+func (x *explainer) describeTransition() string {
+	g := &x.groups[x.group]
+	if reason := x.state.WaitReason(g); reason != "" {
+		return reason
 	}
-	out := []string{first}
-	if len(u.siblings) > 0 {
-		out = append(out, "the groups that must be together are split, because every node is ineligible for one of "+
-			"them or recently failed to bring it up; they will be reunited as soon as one node can own them all")
+	switch a, isMoving := findAssign(x.proposed, g.Name); {
+	case isMoving && a.Owner.IsZero():
+		return "the VIPs are being taken down: no node passes the health checks, and when_all_fail is release"
+	case isMoving:
+		return fmt.Sprintf("the group is moving to %s: %s", displayName(x.state, a.Owner), reasonDescriptions[a.Reason])
+	case x.isWaitingForRole(x.group):
+		return x.describeWaitForRole(x.group)
+	case x.assignment(x.group).Owner.IsZero():
+		return "no node is eligible; the group will go to the first node that becomes eligible"
 	}
-	out = append(out, p.describePolicy(u, g)...)
-	return append(out, p.describeConflicts(u, plan)...)
+	return ""
 }
 
 // isWaitingForRole reports whether the group is down, and every node that could otherwise take it
@@ -222,25 +226,6 @@ func (p *plan) describeWaitForRole(group int) string {
 	}
 	return fmt.Sprintf("the group is down, because %s and no other node has the role; %s",
 		reasonDescriptions[p.exclusionReason(group, p.owner(group))], next)
-}
-
-// describeFailover describes where the group would move if its owner were lost now.
-func (p *plan) describeFailover(g *Group) string {
-	owner := p.state.Assignments[g.Name].Owner
-	lost := PlacementView{Leader: p.view.Leader, Nodes: maps.Clone(p.view.Nodes)}
-	lost.Nodes[owner] = NodeView{}
-	if lost.Leader == owner {
-		lost.Leader = InstanceID{}
-	}
-	a, ok := findAssign(Place(p.state, lost), g.Name)
-	outcome := "no other node can take over"
-	switch {
-	case ok && g.placement() == PlacementLeader && lost.Leader.IsZero():
-		outcome = "the group moves to the new leader, or to " + displayName(p.state, a.Owner)
-	case ok:
-		outcome = "the group moves to " + displayName(p.state, a.Owner)
-	}
-	return fmt.Sprintf("if %s fails, %s", displayName(p.state, owner), outcome)
 }
 
 // describePolicy describes when the placement policy would move the group away from a healthy

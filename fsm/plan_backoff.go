@@ -49,7 +49,7 @@ func (p *plan) changesSinceLoss(group int, changes []*Event) (since []*Event, lo
 		if isLossOfWorkingOwner(reason, changes) {
 			return nil, true
 		}
-		if p.canServe(group, owner) && !p.nodeViews[owner].Failing[p.groups[group].Name] {
+		if p.canServe(group, owner) && !p.isFailing(group, owner) {
 			return nil, false
 		}
 	}
@@ -103,6 +103,5 @@ func (p *plan) failingPenalty(group, n int) int {
 // hasFailedToStart reports whether node n, which may be noNode, has stopped trying to serve the
 // group until its backoff ends.
 func (p *plan) hasFailedToStart(group, n int) bool {
-	name := p.groups[group].Name
-	return n != noNode && p.nodeViews[n].Failing[name] && p.nodeViews[n].StartFailed[name]
+	return n != noNode && p.isFailing(group, n) && p.nodeViews[n].StartFailed[p.groups[group].Name]
 }

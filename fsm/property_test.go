@@ -233,11 +233,11 @@ func checkAssign(t *testing.T, seed uint64, s *State, v PlacementView, a Assign)
 				seed, a)
 		}
 	case isEligible(s, v, a.Group, a.Owner):
-	case !anyEligible && exclusionReason(s, s.Nodes[a.Owner], v.Nodes[a.Owner], &g) == ReasonNoLAN:
+	case !anyEligible && v.exclusionReason(s, s.Nodes[a.Owner], &to, &g) == ReasonNoLAN:
 	case !anyEligible && to.BackingOff[a.Group] &&
-		exclusionReason(s, s.Nodes[a.Owner], to, &g) == ReasonCheck:
+		v.exclusionReason(s, s.Nodes[a.Owner], &to, &g) == ReasonCheck:
 	case anyEligible, g.WhenAllFail == AllFailRelease,
-		exclusionReason(s, s.Nodes[a.Owner], v.Nodes[a.Owner], &g) != ReasonCheck:
+		v.exclusionReason(s, s.Nodes[a.Owner], &to, &g) != ReasonCheck:
 		t.Fatalf("seed %d: Place() proposes %+v, whose owner is ineligible; want an eligible node or a permitted fallback",
 			seed, a)
 	}
