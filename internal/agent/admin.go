@@ -8,6 +8,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/placement"
 	"github.com/quorate/quorate/internal/util/syncx"
 )
 
@@ -74,11 +75,13 @@ func (a *Agent) Commit(ctx context.Context, cmd fsm.Command) error {
 	return a.cfg.Raft.Propose(ctx, cmd)
 }
 
-// Explain reports why a group is placed on its current owner. See Controller.Explain for detailed.
+// Explain reports why a group is placed on its current owner. See placement.Explain for detailed.
 func (a *Agent) Explain(ctx context.Context, group string, detailed ...string) (fsm.Explanation, error) {
-	return queryCluster(ctx, a, func() (fsm.Explanation, error) {
-		return a.cluster.Controller.Explain(group, detailed...)
-	})
+	in, err := queryCluster(ctx, a, func() (*placement.Inputs, error) { return a.cluster.Controller.Observe(), nil })
+	if err != nil {
+		return fsm.Explanation{}, err
+	}
+	return placement.Explain(in, group, detailed...)
 }
 
 // runCommand runs validate in the event loop and commits the resulting command.

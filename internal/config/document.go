@@ -304,7 +304,7 @@ func CheckDocument(cfg *Config, doc fsm.Document, links []Link, worstFailover ti
 	used := map[virtualRouterKey]string{}
 	for _, g := range doc.Groups {
 		// This host never owns the group, so it needs no interface for it.
-		if p, named := g.Priority[cfg.Node]; named && p == 0 {
+		if g.Excludes(cfg.Node) {
 			for _, a := range g.Addresses {
 				h.checkStaticVIP(g, a)
 			}

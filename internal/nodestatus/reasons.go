@@ -1,5 +1,11 @@
 package nodestatus
 
+import (
+	"cmp"
+
+	"github.com/quorate/quorate/internal/eligibility"
+)
+
 // reasons describes each reason for which a group changes owner or a node releases it. The keys
 // appear in logs, events, metrics, hooks and the API, so they must never change.
 var reasons = map[string]string{
@@ -22,19 +28,10 @@ var reasons = map[string]string{
 	"no-lan":       "the owner could not reach the LAN of the VIPs, and another node could",
 	"start-failed": "the before_active hook failed on the owner",
 
-	// Reasons why a node released a group or cannot hold it.
+	// Reasons why a node released a group. Package eligibility has those why a node cannot hold one.
 	"lease-expired":     "no majority confirmed the lease in time",
 	"daemon-restarted":  "the daemon was restarted",
 	"device-changed":    "the interface of a VIP changed",
-	"no-device":         "there is no interface for one of the VIPs",
-	"cut-off":           "the node reaches no majority on the network of the VIPs, and another node does",
-	"no-carrier":        "the interface is down or has no carrier",
-	"address-conflict":  "another host uses one of the VIPs",
-	"released-by-hand":  "an operator released the group",
-	"kernel-refused":    "the kernel rejected a VIP or the fence",
-	"clock-slewed":      "the clock was being slewed",
-	"no-source-address": "the interface has no address to send VRRP adverts from",
-	"address-by-hand":   "a VIP was added to the host outside quorate",
 	"group-deleted":     "the group is no longer in the configuration",
 	"no-virtual-router": "VRRP adverts cannot be sent for the group",
 	"listening":         "the node is first listening for an active external VRRP router",
@@ -53,4 +50,4 @@ var reasons = map[string]string{
 }
 
 // DescribeReason returns the description of a reason, or "" if this version does not know the name.
-func DescribeReason(name string) string { return reasons[name] }
+func DescribeReason(name string) string { return cmp.Or(reasons[name], eligibility.Summary(name)) }

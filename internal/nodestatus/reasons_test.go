@@ -1,12 +1,15 @@
 package nodestatus
 
 import (
+	"maps"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/eligibility"
 	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/vrrpcompat"
 )
@@ -33,7 +36,13 @@ func TestReasons(t *testing.T) {
 // TestReasonsInManual checks that the manual lists every reason.
 func TestReasonsInManual(t *testing.T) {
 	manual := must.Get(os.ReadFile("../../docs/monitoring.md"))(t)
-	for name := range reasons {
+	names := slices.Collect(maps.Keys(reasons))
+	for u := range election.Unfit(255) {
+		if eligibility.Summary(u.String()) != "" {
+			names = append(names, u.String())
+		}
+	}
+	for _, name := range names {
 		if !strings.Contains(string(manual), "| `"+name+"` |") {
 			t.Errorf("docs/monitoring.md has no row for the reason %s", name)
 		}

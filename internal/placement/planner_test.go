@@ -1,11 +1,10 @@
-package leader
+package placement
 
 import (
 	"net/netip"
 	"testing"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/agent/core"
 )
 
 // After fsm.Place proposed no moves, it must not be called again until the state or the view
@@ -28,7 +27,8 @@ func TestNoopPlacementIsCached(t *testing.T) {
 	view := func(alive bool) fsm.PlacementView {
 		return fsm.PlacementView{Leader: b, Nodes: map[fsm.InstanceID]fsm.NodeView{a: {Alive: alive}, b: {Alive: true}}}
 	}
-	c := New(core.NewNodeState(core.Config{}))
+	var p Planner
+	var current *fsm.State
 	for _, step := range []struct {
 		name  string
 		state *fsm.State
@@ -43,9 +43,9 @@ func TestNoopPlacementIsCached(t *testing.T) {
 		{"the owner is drained", state(true), view(true), 1},
 	} {
 		if step.state != nil {
-			c.shared.State = step.state
+			current = step.state
 		}
-		if got := c.place(step.view); len(got) != step.moves {
+		if got := p.place(current, step.view); len(got) != step.moves {
 			t.Errorf("%s: place() returned %d moves, want %d", step.name, len(got), step.moves)
 		}
 	}

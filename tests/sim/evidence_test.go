@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/placement"
 	"github.com/quorate/quorate/tests/sim/raftmodel"
 	"github.com/quorate/quorate/tests/testutil/tier"
 )
@@ -337,7 +338,7 @@ func TestExplainNamesMissingEvidence(t *testing.T) {
 		const want = "the group stays on n1 for now: a health check of web fails on n1, and n2 has yet to confirm"
 		for _, h := range c.hosts {
 			for _, group := range []string{"web", "db"} {
-				e, err := h.agent.Core().Controller.Explain(group)
+				e, err := placement.Explain(h.agent.Core().Controller.Observe(), group)
 				if err != nil || !strings.HasPrefix(e.Next[0], want) {
 					c.fail("Explain(%s) on n%d = %q, %v; want %q", group, h.i+1, e.Next, err, want)
 				}

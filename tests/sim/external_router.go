@@ -86,7 +86,7 @@ func (c *Chaos) checkAdvertiserPlacement() string {
 // at most a minute. From failedOpenThreshold failures on, that outlasts manualReleaseHoldoff.
 func (c *Chaos) awaitEndOfBackoff(id fsm.InstanceID) {
 	for range 60 {
-		if len(c.leader().agent.Core().Controller.View().Nodes[id].Failed) == 0 {
+		if len(c.leader().agent.Core().Controller.Inputs().View().Nodes[id].Failed) == 0 {
 			return
 		}
 		c.Run(time.Second)

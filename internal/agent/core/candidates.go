@@ -1,8 +1,8 @@
 package core
 
 import (
-	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/eligibility"
 )
 
 // HasNoOtherCandidate reports whether every other node has declared that it cannot hold the group,
@@ -17,22 +17,16 @@ func (s *NodeState) HasNoOtherCandidate(group string) bool {
 	})
 }
 
-// IsAllowedToOwn reports whether the replicated state lets node n be given the group: n is a member that
-// is neither drained nor has priority 0.
-func (s *NodeState) IsAllowedToOwn(g *fsm.Group, n fsm.Node) bool {
-	priority, configured := g.Priority[n.Name]
-	return n.Role == fsm.Member && !s.State.Drained[n.ID] && (!configured || priority > 0)
-}
-
-// CanTakeOver reports whether node n is known to be able to take the group. It ignores reports that
+// CanTakeOver reports whether node n is known to be a healthy candidate for the group. That is stricter
+// than placement, which also accepts a failing node as the last resort. It ignores reports that
 // n made before it applied the group's current assignment, because n may have been the owner then.
 // An owner's report can hide a problem: it mentions that the owner cannot send VRRP adverts only if
 // a better node exists.
 func (s *NodeState) CanTakeOver(g fsm.Group, n fsm.Node) bool {
 	p := s.Peer(n.ID)
-	if !s.IsAllowedToOwn(&g, n) || p.Applied < s.State.Assignments[g.Name].Epoch {
+	if !eligibility.IsAllowed(s.State, n, &g) || p.Applied < s.State.Assignments[g.Name].Epoch {
 		return false
 	}
-	u := p.Groups[g.Name].Unfit
-	return !p.Health.Stopping && s.ReceivesFrom(n.ID) && (u == 0 || u == election.UnfitCheckNotPassedYet)
+	effect := eligibility.Of(p.Groups[g.Name].Unfit).Effect
+	return !p.Health.Stopping && s.ReceivesFrom(n.ID) && effect <= eligibility.Avoided
 }

@@ -34,6 +34,14 @@ func (s *NodeState) HasMutualContact(id fsm.InstanceID) bool {
 	return s.Contact(s.Self.ID, id) == MutualContact
 }
 
+// AreCut reports whether renewals are known not to pass in both directions between two nodes. That takes
+// the reports of both, unless one of them is this node.
+func (s *NodeState) AreCut(now election.Instant, a, b fsm.InstanceID) bool {
+	fd := s.Detector
+	isKnown := a == s.Self.ID || b == s.Self.ID || !fd.Unreachable(now, a) && !fd.Unreachable(now, b)
+	return isKnown && !(fd.Receives(now, a, b) && fd.Receives(now, b, a))
+}
+
 // HasContactWithin reports whether a peer's last report is younger than maxAge, and shows that the peer had
 // received from this node within that time. It can notice a fault sooner than the failure detector.
 func (s *NodeState) HasContactWithin(id fsm.InstanceID, maxAge time.Duration) bool {

@@ -125,10 +125,7 @@ func examineActive(cfg *config.Config) []Finding {
 
 // usedBy returns doc with only the groups that the node may hold, and their health checks and hooks.
 func usedBy(node string, doc fsm.Document) fsm.Document {
-	doc.Groups = slices.DeleteFunc(slices.Clone(doc.Groups), func(g fsm.Group) bool {
-		priority, named := g.Priority[node]
-		return named && priority == 0
-	})
+	doc.Groups = slices.DeleteFunc(slices.Clone(doc.Groups), func(g fsm.Group) bool { return g.Excludes(node) })
 	if len(doc.Groups) == 0 {
 		return fsm.Document{}
 	}

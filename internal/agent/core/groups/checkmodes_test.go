@@ -60,7 +60,7 @@ func TestRoleCheck(t *testing.T) {
 			"want OtherRole [primary], not Failing, no problem and no \"check\" finding", v)
 	}
 	if got := reportedReason(s); got != election.UnfitRoleCheckFailed ||
-		!s.Core.Controller.View().Nodes[s.Self.ID].Failing["web"] {
+		!s.Core.Controller.Inputs().View().Nodes[s.Self.ID].Failing["web"] {
 		t.Fatalf("a replica reports the reason %q, want %q and that placement treats it as failing",
 			got, election.UnfitRoleCheckFailed)
 	}

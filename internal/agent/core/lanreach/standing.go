@@ -6,6 +6,7 @@ import (
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/eligibility"
 	"github.com/quorate/quorate/internal/paths/pathstate"
 )
 
@@ -105,10 +106,10 @@ func (m *Monitor) gradeReplacement(id fsm.InstanceID, g *fsm.Group) replacement 
 		return noReplacement
 	}
 	peer := m.shared.Peers[id]
-	switch unfit := peer.Groups[g.Name].Unfit; {
-	case peer.Health.Stopping, !unfit.MayServe():
+	switch reason := eligibility.Of(peer.Groups[g.Name].Unfit); {
+	case peer.Health.Stopping, reason.Effect == eligibility.Excluded:
 		return noReplacement
-	case unfit == election.UnfitCheckFailed, unfit == election.UnfitRoleCheckFailed, unfit == election.UnfitBackoff:
+	case reason.FailsCheck:
 		return failingReplacement
 	}
 	return healthyReplacement
@@ -120,7 +121,7 @@ func (m *Monitor) mayHold(id fsm.InstanceID, g *fsm.Group) bool {
 	if m.shared.GroupOwner(g.Name) == id {
 		return true
 	}
-	if !m.shared.IsAllowedToOwn(g, m.shared.State.Nodes[id]) {
+	if !eligibility.IsAllowed(m.shared.State, m.shared.State.Nodes[id], g) {
 		return false
 	}
 	report := m.shared.Peer(id).Groups[g.Name]

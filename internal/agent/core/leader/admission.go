@@ -1,11 +1,13 @@
 package leader
 
 import (
+	"slices"
 	"time"
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/placement"
 )
 
 // Hundreds of groups can need an owner at once, after a configuration change or the failure of a
@@ -119,25 +121,38 @@ func (a *admission) isBackingOff() bool {
 	return overloaded && a.shared.Since(a.lastAdmitted) < a.admitInterval
 }
 
-// isPlanned reports whether a group that moves for this reason is fully served until then.
-func isPlanned(reason fsm.Reason) bool {
-	return reason == fsm.ReasonDrain || reason == fsm.ReasonPreempt || reason == fsm.ReasonConfigChanged ||
-		reason == fsm.ReasonAntiAffinity
+// limits returns the current limits on the groups that are brought up at once.
+func (a *admission) limits() placement.Limits {
+	l := placement.Limits{
+		New:         a.window,
+		Planned:     min(a.window*failoverWindowFactor, maxPlannedMoves),
+		Urgent:      a.window * failoverWindowFactor,
+		Uncommitted: maxUncommitted,
+	}
+	if a.isBackingOff() {
+		l.New = 0
+	}
+	if a.shared.IsSaturated() {
+		l.Planned = minWindow * failoverWindowFactor
+	}
+	return l
 }
 
-// limit returns the number of groups being brought up at which a move for the given reason waits.
-func (a *admission) limit(reason fsm.Reason) int {
-	switch {
-	case reason == fsm.ReasonFirstOwner && a.isBackingOff():
-		return 0
-	case reason == fsm.ReasonFirstOwner:
-		return a.window
-	case isPlanned(reason) && a.shared.IsSaturated():
-		return minWindow * failoverWindowFactor
-	case isPlanned(reason):
-		return min(a.window*failoverWindowFactor, maxPlannedMoves)
+// record records which moves a decision has admitted. The others are proposed again after some groups
+// have come up.
+func (a *admission) record(d placement.Decision) {
+	a.hasWaiting = false
+	a.failoverWaiting = false
+	a.progressed = false
+	for _, w := range d.Withheld {
+		if w.Objection == placement.Queued {
+			a.hasWaiting = true
+			a.failoverWaiting = a.failoverWaiting || placement.IsUrgent(w.Reason)
+		}
 	}
-	return a.window * failoverWindowFactor
+	if slices.ContainsFunc(d.Moves, func(m fsm.Assign) bool { return m.Reason == fsm.ReasonFirstOwner }) {
+		a.recordAdmitted()
+	}
 }
 
 // recordAdmitted records that new groups were assigned.
@@ -156,62 +171,14 @@ func (c *Controller) AdmitWaiting() {
 	}
 }
 
-// admit returns the moves that fit within the limit on groups being brought up at once. The others
-// are proposed again after some groups have come up.
-func (c *Controller) admit(moves []fsm.Assign) (admitted []fsm.Assign) {
-	c.Admission.hasWaiting = false
-	c.Admission.failoverWaiting = false
-	c.Admission.progressed = false
-	if len(moves) == 0 {
-		return nil
-	}
-	moved := make(map[string]bool, len(moves))
-	uncommitted := 0
-	for _, a := range moves {
-		moved[a.Group] = true
-		if c.isAssignInFlight(a.Group) {
-			uncommitted++
-		}
-	}
-	inFlight := uncommitted
-	for name, a := range c.shared.State.Assignments {
-		if !moved[name] && !a.Owner.IsZero() && c.isOpening(name) {
-			inFlight++
-		}
-	}
-	admittedNew := false
-	for _, a := range moves {
-		switch {
-		case c.isAssignInFlight(a.Group):
-		case inFlight >= c.Admission.limit(a.Reason), uncommitted >= maxUncommitted:
-			c.Admission.hasWaiting = true
-			urgent := a.Reason != fsm.ReasonFirstOwner && !isPlanned(a.Reason)
-			c.Admission.failoverWaiting = c.Admission.failoverWaiting || urgent
-		default:
-			admitted = append(admitted, a)
-			inFlight++
-			uncommitted++
-			admittedNew = admittedNew || a.Reason == fsm.ReasonFirstOwner
-		}
-	}
-	if admittedNew {
-		c.Admission.recordAdmitted()
-	}
-	return admitted
-}
-
-// isOpening reports whether the owner is believed to be bringing up the group's VIPs. A group that
-// another node failed to bring up does not count: it might have an address conflict, in which case
-// no node can serve it.
-func (c *Controller) isOpening(group string) bool {
-	o := c.openings[group]
+// isOpening reports whether the owner under the assignment a is believed to be bringing up the group's
+// VIPs. A group that another node failed to bring up does not count: it might have an address conflict,
+// in which case no node can serve it.
+func (c *Controller) isOpening(group string, a fsm.Assignment, o *openProgress) bool {
 	timeout := openingTimeout
-	if c.shared.State.Assignments[group].Reason != fsm.ReasonFirstOwner {
+	if a.Reason != fsm.ReasonFirstOwner {
 		timeout = c.shared.Lease
 	}
-	if c.isAssignInFlight(group) {
-		return true
-	}
-	firstAttempt := o != nil && o.openedAt == 0 && len(o.failed) == 0
+	firstAttempt := o.openedAt == 0 && len(o.failed) == 0
 	return firstAttempt && c.shared.Since(o.since) < timeout && !c.isBlockedByHolder(group)
 }

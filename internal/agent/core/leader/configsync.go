@@ -16,18 +16,25 @@ func (c *Controller) isConfigPending() bool {
 	return c.isDocumentRecent() && c.anyPeerApplied(func(applied uint64) bool { return applied < c.documentIndex })
 }
 
-// isPeerAhead reports whether a peer has applied entries that the leader has not, which may include
-// a new configuration.
+// isPeerAhead reports whether a peer has recently applied entries that the leader has not, which may
+// include a new configuration.
 func (c *Controller) isPeerAhead() bool {
-	if !c.anyPeerApplied(func(applied uint64) bool { return applied > c.shared.State.Index }) {
+	isRecent := c.peerAheadSince == 0 || c.shared.Since(c.peerAheadSince) < configSyncLeases*c.shared.Lease
+	return isRecent && c.anyPeerApplied(c.isUnapplied)
+}
+
+// trackPeerAhead records since when a peer has been ahead of this node.
+func (c *Controller) trackPeerAhead() {
+	switch {
+	case c.areChecksPending(): // the leader is waiting anyway
+	case !c.anyPeerApplied(c.isUnapplied):
 		c.peerAheadSince = 0
-		return false
-	}
-	if c.peerAheadSince == 0 {
+	case c.peerAheadSince == 0:
 		c.peerAheadSince = c.shared.Now
 	}
-	return c.shared.Since(c.peerAheadSince) < configSyncLeases*c.shared.Lease
 }
+
+func (c *Controller) isUnapplied(index uint64) bool { return index > c.shared.State.Index }
 
 // anyPeerApplied reports whether match is true for the applied index of any other live node.
 func (c *Controller) anyPeerApplied(match func(applied uint64) bool) bool {
@@ -44,14 +51,3 @@ func (c *Controller) isDocumentRecent() bool {
 // check. Nodes get that result at different times, and placement would mistake the first node to
 // have it for the best owner.
 func (c *Controller) areChecksPending() bool { return c.newChecks && c.isDocumentRecent() }
-
-// clearCheckResults removes the nodes' health check results, which depend on the configuration,
-// from the placement input v. What remains is enough to decide urgent moves of groups.
-func clearCheckResults(v *fsm.PlacementView) {
-	v.Pending = true
-	for id, n := range v.Nodes {
-		n.Failing = nil
-		n.Adjust = nil
-		v.Nodes[id] = n
-	}
-}

@@ -28,7 +28,7 @@ func TestPeerConditionIsReported(t *testing.T) {
 		tt.report.Group = "web"
 		tt.report.Phase = election.PhaseIdle
 		s.ReceiveRenewal(election.Renewal{Groups: []election.GroupState{tt.report}})
-		v := s.Core.Controller.View().Nodes[s.Other.ID]
+		v := s.Core.Controller.Inputs().View().Nodes[s.Other.ID]
 		if v.Unfit["web"] != tt.unfit || v.Failing["web"] != tt.failing || v.Adjust["web"] != int(tt.report.Adjust) {
 			t.Errorf("after a peer reported %+v, its placement view = %+v, want Unfit = %t, Failing = %t and the same Adjust",
 				tt.report, v, tt.unfit, tt.failing)
@@ -83,7 +83,7 @@ func TestRefusedMoves(t *testing.T) {
 			c.Apply(fsm.Command{Enrol: &fsm.Enrol{Node: c.Nodes[1]}})
 		},
 		"is on n2 already":             func(c *coretest.Cluster) { c.Assign(1) },
-		"has priority 0 for group web": func(c *coretest.Cluster) { c.SetPriorities(map[string]uint8{"n2": 0}) },
+		"has priority 0 for web": func(c *coretest.Cluster) { c.SetPriorities(map[string]uint8{"n2": 0}) },
 		"web: check-failed":            func(c *coretest.Cluster) { c.ReportIneligible(1, election.UnfitCheckFailed) },
 		"web: kernel-refused": func(c *coretest.Cluster) {
 			c.ReportIneligible(1, election.UnfitKernelRefused)
@@ -161,7 +161,7 @@ func TestFailuresAreRemembered(t *testing.T) {
 					"want at least 1s and then at least 1s more", first, second)
 			}
 			c.Run(coretest.Lease)
-			failures := func() int { return c.Core.Controller.View().Nodes[c.Nodes[1].ID].Failed["web"] }
+			failures := func() int { return c.Core.Controller.Inputs().View().Nodes[c.Nodes[1].ID].Failed["web"] }
 			if failures() != 3 {
 				t.Fatalf("while another node serves the group, the failure count of n2 = %d, want 3", failures())
 			}

@@ -24,7 +24,7 @@ func TestEligibleDuration(t *testing.T) {
 			s.Advance(20 * time.Millisecond)
 		}
 	}
-	eligibleFor := func() time.Duration { return s.Core.Controller.View().Nodes[s.Other.ID].FitFor["web"] }
+	eligibleFor := func() time.Duration { return s.Core.Controller.Inputs().View().Nodes[s.Other.ID].FitFor["web"] }
 	renewFor(time.Second, election.Renewal{})
 	if d := eligibleFor(); d < 500*time.Millisecond || d > 1100*time.Millisecond {
 		t.Fatalf("after 1s of healthy renewals the peer counts as eligible for %v, want 0.5s to 1.1s", d)
@@ -47,7 +47,7 @@ func TestEligibleDuration(t *testing.T) {
 	if d := eligibleFor(); d < 900*time.Millisecond || d > 1200*time.Millisecond {
 		t.Fatalf("1s after it was undrained the peer counts as eligible for %v, want 0.9s to 1.2s", d)
 	}
-	if got := s.Core.Controller.View().Nodes[s.Self.ID].FitFor["web"]; got < 4*time.Second {
+	if got := s.Core.Controller.Inputs().View().Nodes[s.Self.ID].FitFor["web"]; got < 4*time.Second {
 		t.Fatalf("this node, which never failed, counts as eligible for %v, want at least 4s", got)
 	}
 }

@@ -5,6 +5,9 @@ import (
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/eligibility"
+	"github.com/quorate/quorate/internal/placement"
+	"github.com/quorate/quorate/internal/util/mapsx"
 )
 
 // This file keeps a group away from a node that failed with it, for as long as the cause may persist.
@@ -17,6 +20,8 @@ type ownerFailure struct {
 	count int
 	last  election.Instant
 	epoch uint64 // the assignment under which the node last failed
+	// lost means that the node had brought the group up under that assignment, or became unreachable.
+	lost bool
 }
 
 // failureResetLeases is how long, in lease durations, a node must hold a group before its earlier
@@ -28,7 +33,7 @@ const failureResetLeases = 10
 // assignment a. It must run before o is reset.
 func (c *Controller) recordFailure(o *openProgress, group string, a fsm.Assignment) {
 	neverOpened := o.openedAt == 0
-	if o.epoch == 0 || !isFailover(a.Reason) && !(a.Reason == fsm.ReasonUnfit && neverOpened) {
+	if o.epoch == 0 || !placement.IsFailover(a.Reason) && !(a.Reason == fsm.ReasonUnfit && neverOpened) {
 		return
 	}
 	e, known := c.shared.State.OwnerChange(group, a.Epoch)
@@ -36,10 +41,27 @@ func (c *Controller) recordFailure(o *openProgress, group string, a fsm.Assignme
 		return
 	}
 	f := ownerFailure{count: o.failed[e.From].count, last: c.shared.Now, epoch: o.epoch}
+	f.lost = !neverOpened || a.Reason == fsm.ReasonLost
 	if a.Reason != fsm.ReasonLost || neverOpened || o.since.Sub(o.openedAt) < failureResetLeases*c.shared.Lease {
 		f.count++
 	}
-	setLazy(&o.failed, e.From, f)
+	mapsx.Set(&o.failed, e.From, f)
+}
+
+// addFailures adds the failures for which placement still avoids a node as the owner of a group.
+func (c *Controller) addFailures(in *placement.Inputs, group string, o *openProgress) {
+	for id, f := range o.failed {
+		n, known := in.Nodes[id]
+		if !known || !c.isBackingOff(id, f) {
+			continue
+		}
+		failure := placement.Failure{Count: max(f.count, 1), Reason: eligibility.FailedToOpen}
+		if f.lost {
+			failure.Reason = eligibility.RecentlyLost
+		}
+		mapsx.Set(&n.Failures, group, failure)
+		in.Nodes[id] = n
+	}
 }
 
 // isBackingOff reports whether placement still avoids a node because of its failure f. It does so

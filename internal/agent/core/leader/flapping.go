@@ -6,6 +6,7 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/placement"
 )
 
 // Some faults follow the VIP: a traffic flood overloads whichever host holds it. Replacing the
@@ -46,13 +47,11 @@ type flapState struct {
 	delaying     bool             // the replacement of the current owner has been delayed
 }
 
-func isFailover(r fsm.Reason) bool { return r == fsm.ReasonLost || r == fsm.ReasonTakeoverTimeout }
-
 // recordOwnerChange updates a group's flapState for the new assignment a.
 func (c *Controller) recordOwnerChange(o *openProgress, a fsm.Assignment) {
 	prev := o.flaps
 	next := flapState{owner: a.Owner, assignedAt: c.shared.Now}
-	if !prev.owner.IsZero() && isFailover(a.Reason) {
+	if !prev.owner.IsZero() && placement.IsFailover(a.Reason) {
 		if !prev.steady {
 			next.briefTenures = prev.briefTenures
 			if a.Reason == fsm.ReasonLost { // isOverdue has its own backoff for owners that cannot serve
@@ -96,29 +95,37 @@ func (c *Controller) lossHasFollowed(o *openProgress) bool {
 	return false
 }
 
-// delaysFailover reports whether the leader should not propose a yet, because the fault appears to
-// follow the group from one owner to the next.
-func (c *Controller) delaysFailover(a fsm.Assign) bool {
-	o := c.openings[a.Group]
-	if o == nil || !isFailover(a.Reason) {
-		return false
-	}
+// failoverDelay returns the delay that applies to a failover of the group now, because the fault appears
+// to follow the group from one owner to the next. It returns zero if there is none, or if it is over.
+func (c *Controller) failoverDelay(o *openProgress) time.Duration {
 	f := &o.flaps
+	if !f.isCircling() && len(o.failed) == 0 {
+		return 0
+	}
 	alive := c.shared.Detector.ReceivedWithin(c.shared.Now, f.owner, deadAfter)
 	if !f.isCircling() && !(alive && c.lossHasFollowed(o)) {
-		return false
+		return 0
 	}
 	delay := flapDelay
 	if alive {
 		delay <<= min(f.delays, maxFlapDoublings)
 	}
 	if c.shared.Since(o.since) >= delay {
-		return false
+		return 0
 	}
-	if !f.delaying {
-		f.delaying = true
-		c.shared.Log(core.Warn, "delaying failover: the fault moves with the VIP, as a traffic flood does",
-			"group", a.Group, "owner", c.shared.NodeName(f.owner), "for", delay)
+	return delay
+}
+
+// logDelays logs each failover that is delayed, once for each owner.
+func (c *Controller) logDelays(in *placement.Inputs, withheld []placement.Withheld) {
+	for _, w := range withheld {
+		if w.Objection != placement.FaultFollows {
+			continue
+		}
+		if f := &c.openings[w.Group].flaps; !f.delaying {
+			f.delaying = true
+			c.shared.Log(core.Warn, "delaying failover: the fault moves with the VIP, as a traffic flood does",
+				"group", w.Group, "owner", c.shared.NodeName(f.owner), "for", in.Delayed[w.Group])
+		}
 	}
-	return true
 }

@@ -5,21 +5,20 @@ import (
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/eligibility"
+	"github.com/quorate/quorate/internal/util/mapsx"
 )
 
 // hasOtherRole reports whether placement must assume that the sender of s lacks the role that the
 // group follows. applied is the log index on which the sender based s.
 func (c *Controller) hasOtherRole(s election.GroupState, applied uint64) bool {
-	switch s.Unfit {
-	case election.UnfitRoleCheckFailed:
+	if s.Unfit == election.UnfitRoleCheckFailed {
 		return true
-	case election.UnfitCheckFailed, election.UnfitNoAdvertSource:
-		// These reasons hide the result of a role check. Only a sender that has applied format
-		// version 8 reports the role separately.
-		reportsRole := c.shared.State.Level >= 8 && applied >= c.shared.State.Index
-		if !reportsRole && c.roleGroups[s.Group] {
-			return true
-		}
+	}
+	// Only a sender that has applied format version 8 reports the role separately.
+	reportsRole := c.shared.State.Level >= 8 && applied >= c.shared.State.Index
+	if eligibility.Of(s.Unfit).HidesRole && !reportsRole && c.roleGroups[s.Group] {
+		return true
 	}
 	return s.Checks.OtherRole
 }
@@ -29,12 +28,12 @@ func groupsWithRoleCheck(d fsm.Document) (groups map[string]bool) {
 	var roleChecks map[string]bool
 	for _, check := range d.Checks {
 		if check.SelectsRole {
-			setLazy(&roleChecks, check.Name, true)
+			mapsx.Set(&roleChecks, check.Name, true)
 		}
 	}
 	for i := range d.Groups {
 		if slices.ContainsFunc(d.Groups[i].Checks, func(name string) bool { return roleChecks[name] }) {
-			setLazy(&groups, d.Groups[i].Name, true)
+			mapsx.Set(&groups, d.Groups[i].Name, true)
 		}
 	}
 	return groups

@@ -1,10 +1,11 @@
 package leader
 
 import (
-	"slices"
+	"cmp"
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/agent/core"
 )
 
 // A shared witness never leads and relays no entries. An assignment that only the witness receives is
@@ -15,29 +16,21 @@ import (
 // cut by a lease. The leader therefore gives up such a group only after a new round trip to the next
 // owner. Without one, it withholds its renewals, and the other host takes over as the leader.
 
-// deferUntilContact returns moves without those to a node to which a round trip is still needed. That
-// includes the moves of other groups, such as those that must be together, because any entry would do
-// the same harm.
-func (c *Controller) deferUntilContact(moves []fsm.Assign) []fsm.Assign {
-	needsContact := func(a fsm.Assign) bool {
-		return a.Reason == fsm.ReasonUnfit && c.shared.GroupOwner(a.Group) == c.shared.Self.ID
-	}
-	if !slices.ContainsFunc(moves, needsContact) || !c.shared.HasSharedWitness() {
+// trackContact starts a round trip when a decision first needs one.
+func (c *Controller) trackContact(needed bool) {
+	switch {
+	case !needed:
 		c.contactNeededSince = 0
-		return moves
-	}
-	if c.contactNeededSince == 0 {
+	case c.contactNeededSince == 0:
 		c.contactNeededSince = c.shared.Now
 		c.shared.RenewSoon()
 	}
-	awaited := map[fsm.InstanceID]bool{}
-	for _, a := range moves {
-		p := c.shared.Peer(a.Owner)
-		if needsContact(a) && p.ReportedAt.Add(-p.SinceLastFromUs) < c.contactNeededSince {
-			awaited[a.Owner] = true
-		}
-	}
-	return slices.DeleteFunc(moves, func(a fsm.Assign) bool { return awaited[a.Owner] })
+}
+
+// hasConfirmedContact reports whether the peer p has received from this node since the round trip
+// began, or would begin.
+func (c *Controller) hasConfirmedContact(p *core.Peer) bool {
+	return p.ReportedAt.Add(-p.SinceLastFromUs) >= cmp.Or(c.contactNeededSince, c.shared.Now)
 }
 
 // AwaitsContact reports whether a move may be waiting for a peer's next renewal.

@@ -7,6 +7,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/protocol/rafttiming"
+	"github.com/quorate/quorate/internal/util/mapsx"
 )
 
 // Only a leader can tell a restarted node which entries of its log are committed. Until then the node
@@ -62,7 +63,7 @@ func (s *leaderSearch) OnRenewal(r election.Renewal, neverLeads bool) {
 	f := s.followers[r.From]
 	if f == nil || s.shared.Now > f.validUntil {
 		f = &follower{since: s.shared.Now}
-		setLazy(&s.followers, r.From, f)
+		mapsx.Set(&s.followers, r.From, f)
 	}
 	f.validUntil = s.shared.Now.Add(r.Lease)
 	f.applied = r.Applied

@@ -31,12 +31,3 @@ func (c *Controller) isStartingUndisturbed(group string, o *openProgress) bool {
 	isStarting := r.Phase == election.PhaseWaiting && r.Service == election.ServiceStarting
 	return isStarting && c.shared.ReceivesFrom(owner) && !c.shared.State.Drained[owner]
 }
-
-// refineReason returns the reason to record for a move. To placement, a failed before_active hook
-// looks like a failed health check.
-func (c *Controller) refineReason(a fsm.Assign) fsm.Reason {
-	if a.Reason == fsm.ReasonCheck && c.LastReport(c.shared.GroupOwner(a.Group), a.Group).StartFailed {
-		return fsm.ReasonStartFailed
-	}
-	return a.Reason
-}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/eligibility"
 )
 
 // A host that is cut off from the other hosts beside a shared witness cannot give up a single group:
@@ -105,7 +106,7 @@ func (m *Manager) couldTakeOver(id fsm.InstanceID) bool {
 func (m *Manager) wouldServeBetter(id fsm.InstanceID, own election.GroupState) bool {
 	report := m.shared.Peer(id).Groups[own.Group]
 	def := m.shared.Group(own.Group)
-	isAllowed := def != nil && m.shared.IsAllowedToOwn(def, m.shared.State.Nodes[id])
+	isAllowed := def != nil && eligibility.IsAllowed(m.shared.State, m.shared.State.Nodes[id], def)
 	if !isAllowed || report.Checks.OtherRole || report.Epoch > own.Epoch {
 		return false
 	}

@@ -27,9 +27,9 @@ func TestPartialRenewalIsIgnored(t *testing.T) {
 			},
 		}})
 	}
-	ineligible := func() map[string]bool { return s.Core.Controller.View().Nodes[s.Other.ID].Unfit }
+	ineligible := func() map[string]bool { return s.Core.Controller.Inputs().View().Nodes[s.Other.ID].Unfit }
 	part(1, 0, "api")
-	if v := s.Core.Controller.View().Nodes[s.Other.ID]; v.Alive || len(v.Unfit) != 0 {
+	if v := s.Core.Controller.Inputs().View().Nodes[s.Other.ID]; v.Alive || len(v.Unfit) != 0 {
 		t.Fatalf("after half of its first renewal, the peer's placement view = %+v, want not Alive and no Unfit entries",
 			v)
 	}

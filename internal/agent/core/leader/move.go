@@ -1,0 +1,44 @@
+package leader
+
+import (
+	"fmt"
+
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/eligibility"
+	"github.com/quorate/quorate/internal/util/humanize"
+	"github.com/quorate/quorate/internal/util/slicesx"
+)
+
+// Move validates a manual move and returns the command for it.
+func (c *Controller) Move(group, node string) (none fsm.Command, _ error) {
+	g, ok := c.shared.State.Document.Group(group)
+	if !ok {
+		return none, fsm.UnknownGroup(c.shared.State.Document, group)
+	}
+	n, err := c.nodeByName(node)
+	if err != nil {
+		return none, err
+	}
+	a := c.shared.State.Assignments[group]
+	if a.Owner == n.ID {
+		return none, fmt.Errorf("group %s is on %s already", group, node)
+	}
+	in := c.Inputs()
+	if o, found := slicesx.Find(in.Verdict(n, &g), func(o eligibility.Obstacle) bool { return o.BlocksMove() }); found {
+		// If this node receives from an unreachable target, a majority might soon do so as well.
+		if o.Lasting && !(o.Reason == eligibility.Unreachable && in.Nodes[n.ID].Heard) {
+			return none, refusalOf(o)
+		}
+		return none, transientError{refusalOf(o)}
+	}
+	return fsm.Command{Assign: &fsm.Assign{Group: group, Owner: n.ID, Seen: a.Epoch, Reason: fsm.ReasonMove}}, nil
+}
+
+// refusalOf returns the error for a move that the obstacle o blocks.
+func refusalOf(o eligibility.Obstacle) error {
+	if o.Unfit != 0 {
+		return fmt.Errorf("node %s cannot hold group %s: %s; run `quorate explain %[2]s` for details",
+			o.Node, o.Group.Name, o.Name)
+	}
+	return fmt.Errorf("node %s%s", o, humanize.Prefixed(": first ", o.Remedy()))
+}

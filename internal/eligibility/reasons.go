@@ -1,0 +1,174 @@
+// Package eligibility lists the reasons why a node cannot or should not hold a group, and decides
+// which of them apply. Placement, manual moves, the forecast and the status take a reason's effect
+// and its texts from here. docs/maintainers/contributing.md has the recipe for a new reason.
+package eligibility
+
+import (
+	"fmt"
+
+	"github.com/quorate/quorate/election"
+)
+
+// An Effect is what a reason means for placement. A greater value is worse.
+type Effect uint8
+
+const (
+	None     Effect = iota
+	Avoided         // the node is eligible, but others are preferred
+	LacksLAN        // the node gets the group only if no node that reaches the LAN can take it
+	Failing         // the node is the last resort, and only with when_all_fail: keep
+	Excluded        // the node does not get the group
+)
+
+// A Reason is one reason why a node cannot or should not hold a group.
+type Reason struct {
+	// Name appears in logs and JSON, and never changes.
+	Name   string
+	Effect Effect
+	// Chosen means that the operator has set the cluster up this way, so the reason is not a fault.
+	Chosen bool
+	// Overridable means that an operator may move the group to the node nevertheless.
+	Overridable bool
+	// Lasting means that the reason does not end by itself within moments, so a command that it
+	// blocks is not retried.
+	Lasting bool
+	// FailsCheck means that the reason comes from a health check, a tracked interface or a hook.
+	FailsCheck bool
+	// HidesRole means that a node below format version 8 reports this reason instead of its role.
+	HidesRole bool
+
+	// The texts may contain {node}, {group} and {interface}.
+
+	predicate string // completes a sentence whose subject is the node
+	detail    string // follows the predicate, unless the node has given a more exact cause
+	summary   string // describes the name in the history; empty if the name never appears there
+	remedy    string // what an operator can do to remove the reason at once; empty if nothing
+}
+
+// The reasons that follow from the replicated state.
+var (
+	Witness = &Reason{Name: "witness", Effect: Excluded, Chosen: true, Lasting: true,
+		predicate: "is a witness and never holds a VIP"}
+	Drained = &Reason{Name: "drained", Effect: Excluded, Chosen: true, Lasting: true,
+		predicate: "is drained",
+		remedy:    "run `quorate undrain {node}`"}
+	ZeroPriority = &Reason{Name: "priority-0", Effect: Excluded, Chosen: true, Lasting: true,
+		predicate: "has priority 0 for {group} and is excluded",
+		remedy:    "give {node} a priority above 0 in vips.{group}.priority, and run `quorate apply`"}
+)
+
+// The reasons that other nodes observe.
+var (
+	Unreachable = &Reason{Name: "unreachable", Effect: Excluded, Lasting: true,
+		predicate: "is unreachable from a majority of voters"}
+	Stopping = &Reason{Name: "stopping", Effect: Excluded, Lasting: true,
+		predicate: "is stopping"}
+	NotOperational = &Reason{Name: "not-operational", Effect: Excluded,
+		predicate: "is not operational"}
+	LacksConfig = &Reason{Name: "lacks-config", Effect: Excluded, Overridable: true,
+		predicate: "has not evaluated the current configuration yet"}
+	UnknownRole = &Reason{Name: "other-role", Effect: Excluded, Chosen: true, Overridable: true,
+		predicate: "is excluded until its role check for {group} is known to pass"}
+	Overdue = &Reason{Name: "overdue", Effect: Excluded,
+		predicate: "did not bring up {group} in time"}
+	FailedToOpen = &Reason{Name: "failed-to-open", Effect: Avoided,
+		predicate: "recently failed to bring up {group}, so other nodes are preferred"}
+	RecentlyLost = &Reason{Name: "recently-lost", Effect: Avoided,
+		predicate: "recently lost {group}, so other nodes are preferred"}
+)
+
+const (
+	isIneligible = "is ineligible for {group}"
+	failsCheck   = "fails a health check for {group}"
+)
+
+// reported holds the reasons that a node reports about itself, one for each group.
+var reported = named(map[election.Unfit]*Reason{
+	election.UnfitNoDevice: {Effect: Excluded,
+		predicate: isIneligible,
+		detail:    "interface {interface} does not exist",
+		summary:   "there is no interface for one of the VIPs"},
+	election.UnfitNoCarrier: {Effect: Excluded,
+		predicate: isIneligible,
+		detail:    "interface {interface} is down or has no carrier",
+		summary:   "the interface is down or has no carrier"},
+	election.UnfitCutOff: {Effect: Excluded,
+		predicate: isIneligible,
+		detail:    "the node reaches no majority of the voters through interface {interface}, although another node does",
+		summary:   "the node reaches no majority on the network of the VIPs, and another node does"},
+	election.UnfitConflict: {Effect: Excluded,
+		predicate: isIneligible,
+		detail:    "another host is using one of the VIPs",
+		summary:   "another host uses one of the VIPs"},
+	election.UnfitReleasedByOperator: {Effect: Excluded,
+		predicate: isIneligible,
+		detail:    "the group was just released manually",
+		summary:   "an operator released the group"},
+	election.UnfitKernelRefused: {Effect: Excluded,
+		predicate: isIneligible,
+		detail:    "the kernel does not accept a VIP, a route or a fence update",
+		summary:   "the kernel rejected a VIP or the fence"},
+	election.UnfitManualAddress: {Effect: Excluded,
+		predicate: isIneligible,
+		detail:    "one of the VIPs is configured on that node outside quorate",
+		summary:   "a VIP was added to the host outside quorate"},
+	election.UnfitClockSlewed: {Effect: Excluded,
+		predicate: isIneligible,
+		detail:    "the node's clock is being slewed",
+		summary:   "the clock was being slewed"},
+	election.UnfitCheckFailed: {Effect: Failing, FailsCheck: true, HidesRole: true,
+		predicate: failsCheck,
+		detail:    "a health check is failing, or a tracked interface is down"},
+	election.UnfitRoleCheckFailed: {Effect: Failing, FailsCheck: true, Chosen: true,
+		predicate: failsCheck,
+		detail:    "the node is in another role, according to a health check with selects_role"},
+	election.UnfitBackoff: {Effect: Failing, FailsCheck: true, Overridable: true,
+		predicate: failsCheck,
+		detail:    "the service failed when the node last owned the group, and the node is backing off"},
+	election.UnfitNoAdvertSource: {Effect: Failing, HidesRole: true,
+		predicate: "cannot advertise {group}",
+		detail:    "the interface has no address to send VRRP adverts from",
+		summary:   "the interface has no address to send VRRP adverts from"},
+	election.UnfitNoLAN: {Effect: LacksLAN, Overridable: true,
+		predicate: "cannot reach the LAN of {group}, although other nodes can"},
+	election.UnfitCheckNotPassedYet: {Effect: Avoided,
+		predicate: "had a failure of the service when it last held {group}, so it does not preempt"},
+})
+
+func named(table map[election.Unfit]*Reason) map[election.Unfit]*Reason {
+	for u, r := range table {
+		r.Name = u.String()
+	}
+	return table
+}
+
+// noReason stands for the report of an eligible node.
+var noReason = &Reason{}
+
+// Of returns the reason that a node reports as u. A value from a later version excludes the node.
+func Of(u election.Unfit) *Reason {
+	if u == 0 {
+		return noReason
+	}
+	if r := reported[u]; r != nil {
+		return r
+	}
+	return &Reason{Name: u.String(), Effect: Excluded, predicate: isIneligible,
+		detail: fmt.Sprintf("it reports the reason %s, which this version does not know", u)}
+}
+
+// Summary describes a reason that the history has recorded under name, or returns "".
+func Summary(name string) string {
+	for _, r := range reported {
+		if r.Name == name {
+			return r.summary
+		}
+	}
+	return ""
+}
+
+// IsFault reports whether something is wrong with a node that has the reason.
+func (r *Reason) IsFault() bool { return r.Effect > Avoided && !r.Chosen }
+
+// BlocksMove reports whether an operator may not move the group to a node that has the reason.
+func (r *Reason) BlocksMove() bool { return r.Effect > Avoided && !r.Overridable }

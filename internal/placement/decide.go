@@ -1,0 +1,159 @@
+package placement
+
+import (
+	"slices"
+
+	"github.com/quorate/quorate/fsm"
+)
+
+// A Decision is the result of Decide.
+type Decision struct {
+	Moves    []fsm.Assign // the assignments to propose, in this order
+	Withheld []Withheld   // in the order in which they were withheld; a group can appear more than once
+	// NeedsContact means that the leader is giving up a group beside a shared witness, and so depends on
+	// Node.ConfirmedContact.
+	NeedsContact bool
+}
+
+// A Withheld is a move that fsm.Place proposes, and the reason why the leader does not make it now.
+type Withheld struct {
+	fsm.Assign
+	Objection Objection
+}
+
+// An Objection is the reason why a move is withheld. Zero means that the move may be made.
+type Objection uint8
+
+const (
+	_                Objection = iota
+	OwnerUnsettled             // the failure on the owner has not been confirmed, or is ending
+	TargetPending              // the target has yet to run the health check
+	TargetDoubtful             // the health check has recently failed on the target too
+	TargetNoBetter             // the weights lower the target's priority at least as much
+	TargetUninformed           // the target may share the owner's problem without having reported it
+	ConfigPending              // the nodes are catching up with a configuration change
+	FaultFollows               // the fault appears to follow the group from one owner to the next
+	ContactPending             // the leader needs a new round trip to the target
+	AlreadyProposed            // an assignment of the group is waiting to be committed
+	Queued                     // too many groups are being brought up
+)
+
+// Decide returns the moves that the leader makes, and those that it withholds.
+func Decide(in *Inputs) Decision { return new(Planner).Decide(in) }
+
+// A Planner is like Decide, but saves the work of fsm.Place while nothing changes. The zero value is
+// ready to use.
+type Planner struct {
+	// The last inputs for which fsm.Place proposed no moves. States are immutable, so the pointer
+	// identifies one.
+	state *fsm.State
+	view  fsm.PlacementView
+}
+
+// Decide returns the same result as the function Decide.
+func (p *Planner) Decide(in *Inputs) Decision {
+	var d Decision
+	if in.Uninformed {
+		return d
+	}
+	d.Moves, d.Withheld = p.placeWithEvidence(in, in.decisionView())
+	d.withhold(in.objectionTo)
+	d.awaitContact(in)
+	d.admit(in)
+	for i, a := range d.Moves {
+		// To fsm.Place, a failed before_active hook looks like a failed health check.
+		if a.Reason == fsm.ReasonCheck && in.Nodes[in.Owner(a.Group)].Reports[a.Group].StartFailed {
+			d.Moves[i].Reason = fsm.ReasonStartFailed
+		}
+	}
+	return d
+}
+
+// decisionView is like View, but leaves out what cannot be trusted shortly after a change.
+func (in *Inputs) decisionView() fsm.PlacementView {
+	v := in.View()
+	if in.ConfigPending {
+		DropCheckResults(&v)
+	}
+	v.Pending = in.ConfigPending || in.ReportsPending || len(in.Proposed) > 0
+	return v
+}
+
+func (p *Planner) place(s *fsm.State, v fsm.PlacementView) []fsm.Assign {
+	if p.state == s && p.view.Equal(v) {
+		return nil
+	}
+	moves := fsm.Place(s, v)
+	if len(moves) == 0 {
+		p.state = s
+		p.view = v
+	}
+	return moves
+}
+
+// withhold withholds each move for which objectionTo returns an objection.
+func (d *Decision) withhold(objectionTo func(fsm.Assign) Objection) {
+	made := d.Moves[:0]
+	for _, a := range d.Moves {
+		if o := objectionTo(a); o != 0 {
+			d.Withheld = append(d.Withheld, Withheld{a, o})
+		} else {
+			made = append(made, a)
+		}
+	}
+	d.Moves = made
+}
+
+// objectionTo returns why it is too early for the move a, or zero.
+func (in *Inputs) objectionTo(a fsm.Assign) Objection {
+	switch {
+	case (in.ConfigPending || in.ReportsPending) && a.Reason.OwnerKeepsServing(),
+		in.ConfigPending && in.Owner(a.Group).IsZero():
+		return ConfigPending // the move is not urgent, and a second one might soon follow
+	case IsFailover(a.Reason) && in.Delayed[a.Group] > 0:
+		return FaultFollows
+	case in.hasUninformedTarget(a):
+		return TargetUninformed
+	}
+	return 0
+}
+
+// IsFailover reports whether a group that moves for the reason r has lost its owner.
+func IsFailover(r fsm.Reason) bool { return r == fsm.ReasonLost || r == fsm.ReasonTakeoverTimeout }
+
+// hasUninformedTarget reports whether a would take a group from an owner that keeps serving, and give it
+// to a node that may share the owner's problem without having reported it. A node that returns from a
+// partition is reachable before its new report has arrived. One that has just started, and so is not
+// ready to vote, has yet to compare its LANs with those of its peers.
+func (in *Inputs) hasUninformedTarget(a fsm.Assign) bool {
+	isPreemption := a.Reason == fsm.ReasonPreempt
+	if a.Owner.IsZero() || a.Owner == in.Self || !isPreemption && !a.Reason.OwnerKeepsServing() {
+		return false
+	}
+	target := in.Nodes[a.Owner]
+	switch {
+	case !target.Recent:
+		return true
+	case isPreemption: // a node that still takes itself for the owner reports no doubts about its LAN
+		return target.Applied < in.State.Assignments[a.Group].Epoch
+	}
+	return a.Reason == fsm.ReasonNoLAN && !target.VoterReady
+}
+
+// awaitContact withholds the moves to a node that takes over from the ineligible leader, until the leader
+// has made a new round trip to that node. leader/roundtrip.go explains why. That includes the moves of
+// other groups, such as those that must be together, because any entry would do the same harm.
+func (d *Decision) awaitContact(in *Inputs) {
+	needsContact := func(a fsm.Assign) bool { return a.Reason == fsm.ReasonUnfit && in.Owner(a.Group) == in.Self }
+	d.NeedsContact = in.HasSharedWitness && slices.ContainsFunc(d.Moves, needsContact)
+	if !d.NeedsContact {
+		return
+	}
+	awaited := map[fsm.InstanceID]Objection{}
+	for _, a := range d.Moves {
+		if needsContact(a) && !in.Nodes[a.Owner].ConfirmedContact {
+			awaited[a.Owner] = ContactPending
+		}
+	}
+	d.withhold(func(a fsm.Assign) Objection { return awaited[a.Owner] })
+}
