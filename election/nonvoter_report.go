@@ -83,6 +83,18 @@ func (fd *FailureDetector) RecordNonvoterReport(from fsm.InstanceID, o NonvoterR
 	fd.reports[from] = r
 }
 
+// ReportedVote returns whether node from treats node id as a voter, according to the last renewal of
+// from. Report lists only voters as contacts, which reveals the voter set in the sender's log. known
+// is false if the sender does not receive from the node, and before format version 4.
+func (fd *FailureDetector) ReportedVote(from, id fsm.InstanceID) (hasVote, known bool) {
+	r := fd.reports[from]
+	if from == id || !r.others.Say.isKnown() {
+		return false, false
+	}
+	_, hasVote = r.renewalAge[id]
+	return hasVote, hasVote || r.others.receivesFrom(id)
+}
+
 // ReachableByMajority reports whether, as far as this node knows, a majority of the voters receives
 // from node id and that node does not report being isolated.
 func (fd *FailureDetector) ReachableByMajority(now Instant, id fsm.InstanceID, voters VoterSet) bool {

@@ -89,7 +89,7 @@ func (m *Metrics) collectNode(out writer, st nodestatus.Status) {
 		return
 	}
 	out.gauge(quorum, boolToFloat(st.Quorum))
-	out.gauge(failureTolerance, float64(diagnose.FaultTolerance(st.Members)))
+	out.gauge(failureTolerance, float64(diagnose.FaultTolerance(st.AllVoters())))
 	if !st.CertificateExpiry.IsZero() {
 		out.gauge(certificate, float64(st.CertificateExpiry.Unix()))
 	}

@@ -70,7 +70,18 @@ func (s *Status) IsUnknown(v *VIPStatus) bool {
 // IsDown reports whether the reporting node knows that a group is not served.
 func (s *Status) IsDown(v *VIPStatus) bool { return !v.IsServed() && !s.IsUnknown(v) }
 
-// VoterCounts returns the total number of voters and the number of reachable ones.
+// AllVoters returns a new slice of the nodes that count towards the size of a majority: the members
+// that vote, and the outgoing voters.
+func (s *Status) AllVoters() (voters []MemberStatus) {
+	for _, m := range s.Members {
+		if m.Voter {
+			voters = append(voters, m)
+		}
+	}
+	return append(voters, s.OutgoingVoters...)
+}
+
+// VoterCounts returns the number of members that vote, and the number of reachable ones.
 func (s *Status) VoterCounts() (total, reachable int) {
 	for _, m := range s.Members {
 		if m.Voter {

@@ -212,7 +212,7 @@ func unreachableFinding(s nodestatus.Status, m nodestatus.MemberStatus) Finding 
 	advice := fmt.Sprintf("check its host and %s on it, and %s; if it is permanently lost: %s",
 		service.Status(), firewallAdvice(m.Address), lostAdvice)
 	f := newFinding("node-silent", Warning, "node "+name+" is unreachable", advice).about(m.Name)
-	if m.Voter && FaultTolerance(s.Members) < 1 {
+	if m.Voter && FaultTolerance(s.AllVoters()) < 1 {
 		f.Grade = Broken
 	}
 	switch link := linkStateTo(s, m.Address); {

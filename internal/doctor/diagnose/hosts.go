@@ -22,7 +22,7 @@ func hostFindings(s nodestatus.Status) (out findingList) {
 			advice := "run `quorate status` on " + m.Name +
 				" for details, and do not stop another node until this is resolved"
 			out = append(out, escalateIfOutage(s, m, newFinding("node-unable", Warning, message, advice).about(m.Name)))
-		case m.Alive && m.Voter && !m.Ready:
+		case m.Alive && m.Voter && !m.Ready && !m.VotePending:
 			out.addAbout(m.Name, "not-ready", Warning, dontStopAdvice, "node %s does not confirm leases yet", m.Name)
 		case m.Alive:
 			for _, reason := range slices.Sorted(maps.Keys(m.Ineligible)) {

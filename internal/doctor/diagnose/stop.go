@@ -11,9 +11,9 @@ import (
 // StopWarning returns a warning if stopping the named node would cost the cluster its quorum, and
 // "" otherwise.
 func StopWarning(s nodestatus.Status, node string) string {
-	members := slices.Clone(s.Members)
+	members := s.AllVoters()
 	i := slices.IndexFunc(members, func(m nodestatus.MemberStatus) bool { return m.Name == node })
-	if i < 0 || !members[i].Voter || !members[i].Alive {
+	if i < 0 || !members[i].Alive {
 		return ""
 	}
 	members[i].Alive = false
@@ -22,7 +22,7 @@ func StopWarning(s nodestatus.Status, node string) string {
 	}
 	var missing []string
 	for _, m := range members {
-		if m.Voter && m.Name != node && (!isWorkingVoter(m) || m.Lagging) {
+		if m.Name != node && (!isWorkingVoter(m) || m.Lagging) {
 			missing = append(missing, m.Name)
 		}
 	}

@@ -51,7 +51,7 @@ func DescribeFence(kind, attached string) string { return kind + humanize.Parent
 func describeBasis(s nodestatus.Status) string {
 	voters, reachable := s.VoterCounts()
 	out := fmt.Sprintf("%d of %s reachable", reachable, humanize.Count(voters, "voter"))
-	switch tolerance := FaultTolerance(s.Members); {
+	switch tolerance := FaultTolerance(s.AllVoters()); {
 	case voters == 0:
 		out = "no voters known"
 	case tolerance > 0:
