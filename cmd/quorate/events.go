@@ -13,19 +13,24 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
+	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/cli/render"
+	"github.com/quorate/quorate/internal/config/values"
 	"github.com/quorate/quorate/internal/termui"
 	"github.com/quorate/quorate/internal/util/syncx"
 )
 
 // An eventsQuery holds the flags that select and format the output of `quorate events`.
 type eventsQuery struct {
-	group  string
-	since  time.Duration // maximum age; zero means no limit
-	last   int           // maximum number of events; zero means no limit
-	follow bool
-	asJSON bool
+	group string
+	since time.Duration // maximum age; zero means no limit
+	last  int           // maximum number of events; zero means no limit
+	// limitHealthSeparately applies last to the events of health checks and to the others separately,
+	// so that a flapping health check cannot hide a failover.
+	limitHealthSeparately bool
+	follow                bool
+	asJSON                bool
 }
 
 func newEventsCommand() *cobra.Command {
@@ -35,7 +40,8 @@ func newEventsCommand() *cobra.Command {
 		Use:   "events",
 		Short: "Show the history of failovers and other cluster changes",
 		Long: `Show the cluster's events, oldest first. Every node has the same history of the last 1024
-events, and of the last 256 failures and recoveries of health checks.
+events, and of the last 256 failures and recoveries of health checks. Without -n, the command
+shows the last 20 of each.
 
 An owner change shows an upper bound on the time without an owner, and its phases in
 milliseconds:
@@ -57,6 +63,7 @@ docs/monitoring.md for details.`,
 			if q.since < 0 || q.last < 0 {
 				return usageErrorf("--since and -n must not be negative, got %s and %d", q.since, q.last)
 			}
+			q.limitHealthSeparately = !cmd.Flags().Changed("last")
 			client, err := t.newClient()
 			if err != nil {
 				return err
@@ -69,7 +76,7 @@ docs/monitoring.md for details.`,
 	f := c.Flags()
 	f.BoolVarP(&q.follow, "follow", "f", false, "print new events as they occur, until interrupted")
 	f.StringVar(&q.group, "group", "", "show only the events of this group")
-	f.Var(durationFlag(&q.since, 0), "since", "show only events newer than this, such as 1h")
+	f.Var(values.NewAgeFlag(&q.since), "since", "show only events newer than this, such as 1h or 2d")
 	f.IntVarP(&q.last, "last", "n", q.last, "number of most recent events to show; 0 shows all")
 	f.BoolVar(&q.asJSON, "json", false, jsonFlagUsage+"; with -f, one event per line")
 	// Fails only for an undefined flag.
@@ -82,10 +89,7 @@ func (q eventsQuery) run(cmd *cobra.Command, client *api.Client) error {
 	if err := errors.Join(err, warnVersionMismatch(cmd, client)); err != nil {
 		return err
 	}
-	all.Events = q.filter(all.Events, time.Now())
-	if q.last > 0 {
-		all.Events = all.Events[max(0, len(all.Events)-q.last):]
-	}
+	all.Events = q.limit(q.filter(all.Events, time.Now()))
 	if q.follow {
 		return q.tail(cmd, client, all)
 	}
@@ -104,6 +108,28 @@ func (q eventsQuery) filter(all []api.Event, now time.Time) []api.Event {
 		tooOld := q.since > 0 && now.Sub(e.At) > q.since
 		return otherGroup || tooOld
 	})
+}
+
+// limit returns the most recent events that -n allows, in their original order.
+func (q eventsQuery) limit(all []api.Event) []api.Event {
+	if q.last == 0 {
+		return all
+	}
+	kept := []api.Event{}
+	var health, others int
+	for _, e := range slices.Backward(all) {
+		count := &others
+		isHealth := e.Kind == fsm.EventUnhealthy.String() || e.Kind == fsm.EventHealthy.String()
+		if isHealth && q.limitHealthSeparately {
+			count = &health
+		}
+		*count++
+		if *count <= q.last {
+			kept = append(kept, e)
+		}
+	}
+	slices.Reverse(kept)
+	return kept
 }
 
 const (

@@ -191,3 +191,35 @@ func TestEventsFollow(t *testing.T) {
 		t.Errorf("events -f --json printed %q, want 4 lines of valid JSON", lines)
 	}
 }
+
+// TestHealthEventsHideNoFailover checks the limit on the number of events after a health check has
+// flapped.
+func TestHealthEventsHideNoFailover(t *testing.T) {
+	history := []api.Event{{Index: 1, At: time.Now().Add(-36 * time.Hour), Kind: "owner", OutageMS: number(300)}}
+	for i := range 30 {
+		history = append(history, api.Event{Index: uint64(2 + i), At: time.Now(), Kind: []string{"unhealthy", "healthy"}[i%2]})
+	}
+	_, socket := startDaemon(t, &fakeAgent{
+		Admin: &eventsAdmin{events: func(after uint64) (api.Events, error) { return eventsAfter(after, 31, history), nil }},
+	})
+	for _, tc := range []struct {
+		flags      []string
+		count      int
+		firstIndex uint64
+	}{
+		{nil, 21, 1},
+		{[]string{"--since", "2d"}, 21, 1},
+		{[]string{"--since", "1d"}, 20, 12},
+		{[]string{"-n", "3"}, 3, 29},
+		{[]string{"-n", "0"}, 31, 1},
+	} {
+		_, stdout, stderr := quorate(t, append([]string{"events", "--json", "--socket", socket}, tc.flags...)...)
+		var got api.Events
+		if err := json.Unmarshal([]byte(stdout), &got); err != nil {
+			t.Fatalf("events %q printed no JSON: %v; stderr: %s", tc.flags, err, stderr)
+		}
+		if len(got.Events) != tc.count || got.Events[0].Index != tc.firstIndex {
+			t.Errorf("events %q = %+v, want %d events from index %d on", tc.flags, got.Events, tc.count, tc.firstIndex)
+		}
+	}
+}
