@@ -15,20 +15,37 @@ const maxUnmergedFindings = 8
 const batchedAssignmentAdvice = "check again shortly: hundreds of new groups are assigned in batches, so that " +
 	"active groups are not affected"
 
-// allGroupFindings returns the findings of all groups, each prefixed with the group's name. A
-// finding that many groups share is merged into one. total is the number of groups in the cluster.
-func allGroupFindings(s nodestatus.Status, total int) (out []Finding) {
-	type kind struct {
-		id      string
-		code    nodestatus.Code
-		grade   Grade
-		subject nodestatus.Subject
-	}
-	groupsByKind := map[kind][]string{}
+// A mergeKey is equal for the findings of different groups that may be merged into one.
+type mergeKey struct {
+	id      string
+	code    nodestatus.Code
+	grade   Grade
+	subject nodestatus.Subject
+	message string
+}
+
+// byCondition merges findings whatever their details, such as the name of a health check. That suits
+// the reports to other nodes, which must fit into one datagram.
+func byCondition(f Finding) mergeKey {
+	return mergeKey{id: f.ID, code: f.Code, grade: f.Grade, subject: f.Subject}
+}
+
+// byCause merges only findings with the same details, so that a group with a cause of its own keeps
+// its own finding.
+func byCause(f Finding) mergeKey {
+	k := byCondition(f)
+	k.message = f.Message
+	return k
+}
+
+// allGroupFindings returns the findings of all groups, each prefixed with the group's name. Findings
+// of many groups with the same key are merged into one. total is the number of groups in the cluster.
+func allGroupFindings(s nodestatus.Status, total int, key func(Finding) mergeKey) (out []Finding) {
+	groupsByKind := map[mergeKey][]string{}
 	var perGroup []Finding
 	for _, v := range s.VIPs {
 		for _, f := range groupFindings(s, v) {
-			k := kind{f.ID, f.Code, f.Grade, f.Subject}
+			k := key(f)
 			// A group has several findings of one kind if, for example, two of its VIPs are claimed.
 			if groups := groupsByKind[k]; len(groups) == 0 || groups[len(groups)-1] != v.Name {
 				groupsByKind[k] = append(groups, v.Name)
@@ -38,7 +55,7 @@ func allGroupFindings(s nodestatus.Status, total int) (out []Finding) {
 		}
 	}
 	for _, f := range perGroup {
-		k := kind{f.ID, f.Code, f.Grade, f.Subject}
+		k := key(f)
 		group := f.Groups[0]
 		switch n := len(groupsByKind[k]); {
 		case n == 0: // already merged into an earlier finding
