@@ -36,6 +36,9 @@ type statusReport struct {
 	*nodestatus.Status
 }
 
+// defaultWait is the timeout of --wait without a duration.
+const defaultWait = "2m"
+
 func newStatusCommand() *cobra.Command {
 	var wait time.Duration
 	c := &cobra.Command{
@@ -49,24 +52,29 @@ nodes and any further findings. The first word is one of:
   OUTAGE   a VIP is down, or this node has no quorum
   UNSAFE   two hosts may hold the same VIP
 
-A finding that another one explains appears only with --json.
+Each finding ends with its id in brackets, under which docs/findings.md lists it. A finding that
+another one explains appears only with --json.
 
---wait also waits while fewer than three nodes vote although peers and the witness name three or
-more, and while a node that auto_rejoin removed has no successor.
+--wait waits for up to two minutes, or for the given duration, as in --wait 10m. It also waits
+while fewer than three nodes vote although peers and the witness name three or more, while the
+voters are changing, and while a node that auto_rejoin removed has no successor.
 
 The columns LOCAL-STATE, LEASE, VRRP and SERVICE describe the node on which you run the command,
 not the owner. A standby therefore shows backup. SERVICE appears if a group has a before_active
-hook.
+hook. SINCE is the last change of owner, or the start of the outage if the VIP is down.
 
 If the daemon does not respond, the command shows the state that it left on this host (requires
 root). The exit code is 1 in that case, and when this node has no quorum.`,
 		Example: `  quorate status
   quorate status --json | jq '.vips[].owner'
-  quorate status --wait 2m   # between the restarts of two nodes`,
-		Args: noArgs,
+  quorate status --wait   # between the restarts of two nodes
+  quorate status --wait 10m`,
+		Args:              parseWaitArgument,
+		ValidArgsFunction: cobra.NoFileCompletions,
 	}
 	c.Flags().Var(durationFlag(&wait, 0), "wait",
 		"wait up to this long until it is safe to stop any node; exit with status 1 on timeout")
+	c.Flag("wait").NoOptDefVal = defaultWait
 	return bindDaemonCommand(c, daemonCommand[statusReport]{
 		request: func(ctx context.Context, client *api.Client, _ []string) (statusReport, error) {
 			return requestStatus(ctx, client, wait)
@@ -75,6 +83,15 @@ root). The exit code is 1 in that case, and when this node has no quorum.`,
 		render:  renderStatus,
 		exitErr: func(r statusReport) error { return statusExitError(r, wait > 0) },
 	})
+}
+
+// parseWaitArgument accepts no argument except the duration in "--wait 10m". The flag parser leaves
+// that as an argument, because it takes an optional value only from "--wait=10m".
+func parseWaitArgument(c *cobra.Command, args []string) error {
+	if len(args) != 1 || !c.Flags().Changed("wait") {
+		return noArgs(c, args)
+	}
+	return c.Flags().Set("wait", args[0])
 }
 
 // requestStatus queries the daemon. It retries for up to wait, until the daemon responds and it is

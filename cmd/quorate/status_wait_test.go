@@ -35,3 +35,28 @@ func TestStatusWaitsForVerdict(t *testing.T) {
 			code, stdout, stderr)
 	}
 }
+
+func TestWaitDurationIsOptional(t *testing.T) {
+	const invalid = "invalid"
+	for line, want := range map[string]string{
+		"":                  "0",
+		"--wait":            "2m0s",
+		"--wait --json":     "2m0s",
+		"--wait 10m":        "10m0s",
+		"--wait 10m --json": "10m0s",
+		"--wait=10m":        "10m0s",
+		"--wait 0":          "0",
+		"--wait soon":       invalid,
+		"--wait 1m 2m":      invalid,
+		"10m":               invalid,
+	} {
+		c := newStatusCommand()
+		got := invalid
+		if c.ParseFlags(strings.Fields(line)) == nil && c.ValidateArgs(c.Flags().Args()) == nil {
+			got = c.Flag("wait").Value.String()
+		}
+		if got != want {
+			t.Errorf("status %s: the timeout is %s, want %s", line, got, want)
+		}
+	}
+}
