@@ -1,6 +1,10 @@
 package nodestatus
 
-import "github.com/quorate/quorate/election"
+import (
+	"time"
+
+	"github.com/quorate/quorate/election"
+)
 
 // A GroupState is the state of a group on one node.
 type GroupState string
@@ -69,6 +73,15 @@ func (s *Status) IsUnknown(v *VIPStatus) bool {
 
 // IsDown reports whether the reporting node knows that a group is not served.
 func (s *Status) IsDown(v *VIPStatus) bool { return !v.IsServed() && !s.IsUnknown(v) }
+
+// SetOutageStarts converts each group's DownFor to DownSince. takenAt is when the status was taken.
+func (s *Status) SetOutageStarts(takenAt time.Time) {
+	for i := range s.VIPs {
+		if v := &s.VIPs[i]; v.DownFor > 0 {
+			v.DownSince = takenAt.Add(-v.DownFor)
+		}
+	}
+}
 
 // AllVoters returns a new slice of the nodes that count towards the size of a majority: the members
 // that vote, and the outgoing voters.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"regexp"
 	"testing"
 	"time"
 
@@ -115,4 +116,27 @@ func TestIncident(t *testing.T) {
 	}
 	checkConsoleEmpty(t, b)
 	saveScreenshots(t, b, "incident")
+}
+
+// TestOutageStart checks that a VIP that is down shows the start of the outage, not its last move.
+func TestOutageStart(t *testing.T) {
+	tier.Long(t)
+	now := time.Now()
+	moved := now.Add(-time.Hour)
+	began := now.Add(-time.Minute).Truncate(time.Minute).Add(42 * time.Second)
+	group := func(name string) object {
+		return object{"name": name, "addresses": []string{}, "owner": "n2", "lease_remaining_ms": 0, "since": moved}
+	}
+	known := group("known")
+	known["down_since"] = began
+	live := incident(now)
+	live["status"].(object)["vips"] = []object{known, group("unknown")}
+	b := openStream(t, live, nil)
+	until(t, b, `document.querySelectorAll('#groups li').length == 2`)
+	const times = `[...document.querySelectorAll('#groups li')].map((e) => e.querySelector('.since')?.textContent).join('|')`
+	want := regexp.MustCompile(`^down since [^|]*:42\|$`)
+	if got := must.Get(b.Eval(times))(t); !want.MatchString(got) {
+		t.Errorf("the times of an outage with a known and an unknown start = %q, want a match of %s", got, want)
+	}
+	checkConsoleEmpty(t, b)
 }

@@ -83,7 +83,7 @@ func (g *group) measureOutage() (time.Duration, bool) {
 		return 0, false
 	}
 	outage := g.shared.Since(last.at)
-	if last.ended && !g.wasServedAfter(last.epoch) {
+	if last.ended && !g.wasServedBetween(last.epoch, g.timings.epoch) {
 		return outage, true
 	}
 	e, ok := g.shared.State.OwnerChange(g.name, g.timings.epoch)
@@ -97,12 +97,42 @@ func (g *group) measureOutage() (time.Duration, bool) {
 	return outage, true
 }
 
-// wasServedAfter reports whether the history shows that an owner brought the group up after the
-// assignment with the given epoch.
-func (g *group) wasServedAfter(epoch uint64) bool {
+// OutageDuration returns for how long a group that is down has not been served, or zero if this node
+// did not see the outage begin.
+func (gs *Groups) OutageDuration(now election.Instant, group string) time.Duration {
+	g := gs.table.byName[group]
+	if g == nil || !g.sawOutageBegin(now) {
+		return 0
+	}
+	return max(0, now.Sub(g.lastServed.at))
+}
+
+// sawOutageBegin reports whether lastServed is the start of the current outage. It is not if the
+// group was served later while this node was out of contact with the owner.
+func (g *group) sawOutageBegin(now election.Instant) bool {
+	last := g.lastServed
+	current := g.assignment()
+	switch {
+	case last.at == 0, last.at < g.groups.lostTimeAt, g.wasServedBetween(last.epoch, current.Epoch+1):
+		return false
+	case last.ended:
+		return true
+	case last.epoch != current.Epoch:
+		_, known := g.measureOutage()
+		return known
+	}
+	// The owner has fallen silent, or keeps reporting that it has yielded the group.
+	isSilent := now.Sub(last.at) >= g.shared.Lease
+	lastSeen := g.shared.Detector.LastSeenByMajority(now, last.node, g.shared.VoterLog.Last)
+	return isSilent && lastSeen.Sub(last.at) <= maxUnexplainedLeases*g.shared.Lease
+}
+
+// wasServedBetween reports whether the history shows that an owner brought the group up after the
+// assignment with the given epoch, and before the one with the epoch end.
+func (g *group) wasServedBetween(epoch, end uint64) bool {
 	for {
 		e, ok := g.shared.State.NextOwnerChange(g.name, epoch)
-		if !ok || e.Index >= g.timings.epoch {
+		if !ok || e.Index >= end {
 			return false
 		}
 		if e.Opened {

@@ -13,7 +13,7 @@ const seen = {
   changes: new Map(), // by their keys
   reasons: {},
   ahead: 0, // offset of the node's clock from the browser's
-  dark: new Map(), // when the VIPs went down, by group
+  dark: new Map(), // when this page first saw the VIPs down, by group
   silent: '', // the error while the daemon's event loop does not respond
   heard: Date.now(), // when the last message arrived
   allEvents: false,
@@ -35,7 +35,7 @@ function listen() {
     for (const v of live.status.vips) {
       v.unknown = unknown.has(v.name);
       if (answered(v)) seen.dark.delete(v.name); else if (!seen.dark.has(v.name)) seen.dark.set(v.name, now());
-      v.dark = seen.dark.get(v.name);
+      v.dark = v.down_since ? Date.parse(v.down_since) : seen.dark.get(v.name);
     }
     draw();
   });

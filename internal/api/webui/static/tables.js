@@ -43,6 +43,13 @@ function condition(v) {
   return undefined;
 }
 
+// since says when a group got its owner, or when its outage began. It is empty if that is unknown.
+function since(v) {
+  if (!answered(v)) return v.down_since ? `down since ${moment(v.down_since, 0)}` : '';
+  if (!v.since) return '';
+  return `since ${moment(v.since, 0)}${v.reason ? ` (${v.reason})` : ''}`;
+}
+
 // problems describes a group's problems, each with the node on which it occurs. The group's own
 // fields describe the node that serves this page, which need not be the owner.
 function problems(status, v) {
@@ -72,7 +79,7 @@ export function groups(status, leases, find) {
   const bad = (v) => !condition(v) && problems(status, v).length === 0 && !v.without_proof ? 1 : 0;
   wanted.sort((a, b) => bad(a) - bad(b) || (a.name < b.name ? -1 : 1));
   $('find').hidden = status.vips.length < 8;
-  const shown = (v) => [v.addresses, v.owner, v.state, condition(v), problems(status, v), v.without_proof, v.since, v.reason, colour(v.owner)];
+  const shown = (v) => [v.addresses, v.owner, v.state, condition(v), problems(status, v), v.without_proof, since(v), colour(v.owner)];
   const label = (c) => c && h('b', { class: c.style }, ` ${c.label}`);
   sync($('groups'), wanted, (v) => v.name, shown, (v) => h('li', { class: `group ${condition(v)?.row ?? ''}` },
     h('b', {}, v.name),
@@ -80,7 +87,7 @@ export function groups(status, leases, find) {
     alone ? h('span', {}, `${v.state} here`)
       : h('span', {}, v.owner ? chip(v.owner, colour) : 'nobody', label(condition(v))),
     alone ? '' : h('span', { class: 'lease' }, h('i', { 'aria-hidden': 'true' }, h('i', { class: colour(v.owner) })), h('span', {})),
-    v.since ? h('span', { class: 'soft since' }, `since ${moment(v.since, 0)}`, v.reason ? ` (${v.reason})` : '') : '',
+    since(v) && h('span', { class: 'soft since' }, since(v)),
     v.without_proof ? h('p', { class: 'bad' }, `Held on ${status.node} without quorum: another node may hold it too.`) : '',
     ...problems(status, v).map((text) => h('p', { class: 'bad' }, ...prose(text)))));
   margins(leases, status.lease_ms);

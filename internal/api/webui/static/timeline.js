@@ -184,7 +184,7 @@ export class Timeline {
       }
       if (to > from && at === from) bar('gap', from, to, '', dark(e));
     });
-    if (vip.dark) bar('gap', vip.dark, this.now, 'VIP down', `VIP down since ${moment(vip.dark)}`);
+    if (vip.dark) bar('gap', vip.dark, this.now, 'VIP down', `VIP down since ${vip.down_since ? moment(vip.dark, 0) : 'an unknown time'}`);
   }
 
   lane(lane, colour) {
