@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -13,6 +14,7 @@ import (
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/cli/preflight"
 	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/internal/termui"
 	"github.com/quorate/quorate/internal/util/humanize"
 )
@@ -89,9 +91,7 @@ func printCheckReport(cmd *cobra.Command, r preflight.Report) error {
 		for _, n := range r.Notes {
 			fmt.Fprintln(p, "note:", n)
 		}
-		for _, w := range r.Warnings {
-			fmt.Fprintf(p, "%s %s\n", p.Render(termui.Warn, "warning:"), w)
-		}
+		writeCheckWarnings(p, r)
 		switch {
 		case r.OK:
 			fmt.Fprintf(p, "ok: %s\n%s", r.File, r.Plan.Text())
@@ -106,11 +106,7 @@ func printCheckReport(cmd *cobra.Command, r preflight.Report) error {
 		return errNotANode
 	}
 	if !wantsJSON(cmd) {
-		err = printPage(cmd, cmd.ErrOrStderr(), func(p *termui.Page) {
-			for _, e := range r.Errors {
-				fmt.Fprintln(p, e.Render(p.Screen))
-			}
-		})
+		err = printPage(cmd, cmd.ErrOrStderr(), func(p *termui.Page) { writeCheckErrors(p, r) })
 		if err != nil {
 			return err
 		}
@@ -120,4 +116,22 @@ func printCheckReport(cmd *cobra.Command, r preflight.Report) error {
 		text += "; the daemon can still start, but cannot serve the affected groups on this host"
 	}
 	return errors.New(text)
+}
+
+func writeCheckWarnings(p *termui.Page, r preflight.Report) {
+	for _, f := range r.Findings {
+		if !f.IsError() {
+			fmt.Fprintln(p, p.Render(termui.Warn, "warning:"), diagnose.WithID(f.Message, f.ID))
+		}
+	}
+}
+
+// writeCheckErrors writes each error with its id, followed by the excerpt of the file if it has one.
+func writeCheckErrors(p *termui.Page, r preflight.Report) {
+	for _, f := range r.Findings {
+		if f.IsError() {
+			headline, excerpt, _ := strings.Cut(f.Detail().Render(p.Screen), "\n")
+			fmt.Fprintln(p, diagnose.WithID(headline, f.ID)+humanize.Prefixed("\n", excerpt))
+		}
+	}
 }

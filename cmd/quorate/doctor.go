@@ -32,9 +32,10 @@ func newDoctorCommand() *cobra.Command {
 		Use:   "doctor",
 		Short: "Test whether a failover would work",
 		Long: `Inspect every node and test the network between them: ports, multicast, VRRP, gratuitous ARP,
-MTU, clocks and disks. Each finding describes the problem, its impact and the fix. Nothing is
-changed, and test packets use addresses that belong to no host. If the daemon is not running,
-only this host is inspected.
+MTU, clocks and disks. The first line is the verdict: OK, WARNING or BROKEN. Each finding has its
+id from docs/findings.md, and describes the problem, its impact and the fix. Nothing is changed,
+and test packets use addresses that belong to no host. If the daemon is not running, only this
+host is inspected.
 
 Each node also runs the tests of "quorate check" on its file and on the cluster configuration.
 

@@ -18,6 +18,12 @@ type Finding struct {
 	detail *config.Error
 }
 
+// Detail returns the finding with its position in the file.
+func (f Finding) Detail() *config.Error { return f.detail }
+
+// IsError reports whether the finding is an error rather than a warning.
+func (f Finding) IsError() bool { return f.Level == levelError }
+
 // A kind is a class of findings.
 type kind struct {
 	id       string          // in the catalog of package diagnose

@@ -54,7 +54,7 @@ func DaemonDownFinding(requestErr error, mayBeRunning bool, h stale.Report) diag
 // WriteDaemonDown renders the finding, followed by the stale state that the daemon left on this
 // host.
 func WriteDaemonDown(p *termui.Page, f diagnose.Finding, h stale.Report) {
-	writeFinding(p, f.Grade, strings.ToUpper(f.Grade.String())+": "+f.Message, f.Advice)
+	writeFinding(p, f.Grade, strings.ToUpper(f.Grade.String())+": "+diagnose.WithID(f.Message, f.ID), f.Advice)
 	if h.Node != "" {
 		p.Line("node %s of %s, according to %s",
 			h.Node, cmp.Or(humanize.Prefixed("cluster ", h.Cluster), "no cluster"), h.Config)

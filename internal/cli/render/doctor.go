@@ -15,9 +15,10 @@ import (
 // maxParagraphFindings is how many findings with the same fix are listed.
 const maxParagraphFindings = 12
 
-// WriteDoctor renders the doctor's report. It explains each problem first, then lists the checks
-// that passed, and ends with a summary.
+// WriteDoctor renders the doctor's report. It starts with the verdict, explains each problem, and
+// lists the checks that passed.
 func WriteDoctor(p *termui.Page, r doctor.Report) {
+	writeDoctorVerdict(p, r)
 	replied := 0
 	for _, n := range r.Nodes {
 		if n.Replied {
@@ -46,22 +47,32 @@ func WriteDoctor(p *termui.Page, r doctor.Report) {
 			problems = append(problems, f)
 		}
 	}
-	for _, paragraph := range groupFindings(problems, sharesAdvice) {
+	paragraphs := groupFindings(problems, sharesAdvice)
+	listed := limitSimilar(paragraphs, func(all []doctor.Finding) similarity {
+		return similarity{all[0].ID, all[0].Severity.String(), all[0].Node}
+	})
+	omitted := len(problems)
+	for _, paragraph := range listed {
 		writeDoctorProblems(p, paragraph)
+		omitted -= len(paragraph)
 	}
+	writeOmitted(p, omitted)
 	if hidden > 0 {
 		p.WriteString("\n")
 		p.Line("these findings explain %d more, which --json lists", hidden)
 	}
 	writePassedChecks(p, passed)
-	p.WriteString("\n")
+}
+
+func writeDoctorVerdict(p *termui.Page, r doctor.Report) {
 	switch {
 	case r.Broken > 0:
-		p.StyledLine(termui.Bad, "%s would break a failover", humanize.Count(r.Broken, "finding"))
+		p.StyledLine(termui.Bad, "BROKEN: %s would break a failover", humanize.Count(r.Broken, "finding"))
 	case r.Warnings > 0:
-		p.StyledLine(termui.Warn, "no findings that would break a failover; %s", humanize.Count(r.Warnings, "warning"))
+		p.StyledLine(termui.Warn, "WARNING: no findings that would break a failover; %s",
+			humanize.Count(r.Warnings, "warning"))
 	default:
-		p.StyledLine(termui.Good, "no findings that would break a failover")
+		p.StyledLine(termui.Good, "OK: no findings that would break a failover")
 	}
 }
 

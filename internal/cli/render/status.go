@@ -42,15 +42,18 @@ func WriteStatus(p *termui.Page, st nodestatus.Status, findings []diagnose.Findi
 		return
 	}
 	p.Heading("other findings")
-	for _, f := range findings[1:] { // skip the first finding, which the headline already shows
-		writeFinding(p, f.Grade, fmt.Sprintf("- %s: %s", f.Grade, f.Message), f.Advice)
+	others := findings[1:] // the headline already shows the first finding
+	listed := limitSimilar(others, func(f diagnose.Finding) similarity { return similarity{f.ID, f.Grade.String(), f.Node} })
+	for _, f := range listed {
+		writeFinding(p, f.Grade, fmt.Sprintf("- %s: %s", f.Grade, diagnose.WithID(f.Message, f.ID)), f.Advice)
 	}
+	writeOmitted(p, len(others)-len(listed))
 }
 
 // WriteHeadline renders the overall health verdict, a line with its basis, and a blank line.
 func WriteHeadline(p *termui.Page, st nodestatus.Status, findings []diagnose.Finding) {
 	v := diagnose.Summarize(st, findings)
-	writeFinding(p, v.Grade, strings.ToUpper(v.Grade.String())+": "+v.Message, v.Advice)
+	writeFinding(p, v.Grade, strings.ToUpper(v.Grade.String())+": "+v.Headline, v.Advice)
 	p.Line("%s", v.Basis)
 	p.WriteString("\n")
 }
@@ -115,7 +118,11 @@ func baseGroupStatusRows(st nodestatus.Status) termui.Table {
 		if v.State == nodestatus.GroupActive {
 			lease = LeaseStyle(v.LeaseRemainingMS, st.LeaseMS).Cell(humanize.FixedMillis(v.LeaseRemainingMS))
 		}
-		rows.Add(v.Name, cmp.Or(v.Owner, "none"), GroupStateCell(st, v), lease, termui.FormatTime(v.Since),
+		since := v.Since
+		if st.IsDown(&v) {
+			since = v.DownSince
+		}
+		rows.Add(v.Name, cmp.Or(v.Owner, "none"), GroupStateCell(st, v), lease, termui.FormatTime(since),
 			cmp.Or(v.Reason, "-"), humanize.Join(v.Addresses), describeGroupVRRP(st, v))
 	}
 	return rows

@@ -23,8 +23,8 @@ const findingsPageHeader = `# Findings
 <!-- Generated from internal/doctor/diagnose/catalog_*.go. To change this page, edit those files and run
 go test ./internal/doctor/diagnose -run FindingsPage -update -->
 
-` + "`quorate status` and `quorate doctor`" + ` report each problem as a finding with a stable id. To see the
-ids, add ` + "`--json` and read `.findings[].id`" + `. This page lists every id with its cause and its fix.
+` + "`quorate status`, `doctor` and `check`" + ` report each problem as a finding with a stable id, which
+JSON has in ` + "`.findings[].id`" + `. This page lists every id with its cause and its fix.
 To start from a symptom instead, see [Troubleshooting](troubleshooting.md).
 `
 

@@ -1,6 +1,7 @@
 package diagnose
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/quorate/quorate/internal/nodestatus"
@@ -12,6 +13,8 @@ import (
 type Summary struct {
 	Grade                  Grade
 	Message, Advice, Basis string
+	// Headline is Message with the id of the finding, for terminals.
+	Headline string
 }
 
 // Summarize returns the Summary of a status and its findings, which must be in the order that
@@ -20,11 +23,13 @@ func Summarize(s nodestatus.Status, all []Finding) Summary {
 	out := Summary{Grade: WorstGrade(all)}
 	switch {
 	case out.Grade > Note:
-		out.Message = all[0].Message
-		out.Advice = all[0].Advice
+		others := ""
 		if more := len(RootCauses(all)) - 1; more > 0 {
-			out.Message += fmt.Sprintf(" (and %d more below)", more)
+			others = fmt.Sprintf(" (and %d more below)", more)
 		}
+		out.Message = all[0].Message + others
+		out.Headline = WithID(all[0].Message, all[0].ID) + others
+		out.Advice = all[0].Advice
 	case s.Shadow:
 		out.Message = "all VIPs would be up"
 	case s.Election == nodestatus.ElectionVRRP:
@@ -32,6 +37,7 @@ func Summarize(s nodestatus.Status, all []Finding) Summary {
 	default:
 		out.Message = "all VIPs are up"
 	}
+	out.Headline = cmp.Or(out.Headline, out.Message)
 	switch {
 	case s.Election == nodestatus.ElectionVRRP:
 		out.Basis = s.Node + ", a standalone VRRP router: " + NoSingleOwner
@@ -42,6 +48,9 @@ func Summarize(s nodestatus.Status, all []Finding) Summary {
 	}
 	return out
 }
+
+// WithID returns the message of a finding followed by the id under which docs/findings.md lists it.
+func WithID(message, id string) string { return message + " [" + id + "]" }
 
 // DescribeFence formats how leases are enforced (bpf or lifetime), followed by how the BPF programs
 // are attached, if that is known.
