@@ -73,7 +73,7 @@ root). The exit code is 1 in that case, and when this node has no quorum.`,
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
 	c.Flags().Var(durationFlag(&wait, 0), "wait",
-		"wait up to this long until it is safe to stop any node; exit with status 1 on timeout")
+		"wait up to this long ("+defaultWait+" if omitted) until it is safe to stop any node; exit with status 1 on timeout")
 	c.Flag("wait").NoOptDefVal = defaultWait
 	return bindDaemonCommand(c, daemonCommand[statusReport]{
 		request: func(ctx context.Context, client *api.Client, _ []string) (statusReport, error) {
