@@ -66,6 +66,7 @@ func TestRules(t *testing.T) {
 			Name  string `yaml:"name"`
 			Rules []struct {
 				Alert       string            `yaml:"alert"`
+				Record      string            `yaml:"record"`
 				Expr        string            `yaml:"expr"`
 				For         string            `yaml:"for"`
 				Labels      map[string]string `yaml:"labels"`
@@ -80,16 +81,19 @@ func TestRules(t *testing.T) {
 	seen := map[string]bool{}
 	for _, g := range rules.Groups {
 		for _, r := range g.Rules {
+			used := quorateName.FindAllString(r.Expr, -1)
+			for _, name := range used {
+				if !all[familyOf(name, all)] {
+					t.Errorf("the rule %s uses the metric %s, which no node exports", r.Alert+r.Record, name)
+				}
+			}
+			if r.Record != "" {
+				continue
+			}
 			if seen[r.Alert] || !strings.HasPrefix(r.Alert, "Quorate") {
 				t.Errorf("the alert name %q is a duplicate or lacks the prefix Quorate", r.Alert)
 			}
 			seen[r.Alert] = true
-			used := quorateName.FindAllString(r.Expr, -1)
-			for _, name := range used {
-				if !all[familyOf(name, all)] {
-					t.Errorf("the alert %s uses the metric %s, which no node exports", r.Alert, name)
-				}
-			}
 			for _, pair := range []string{"()", "[]", "{}"} {
 				if strings.Count(r.Expr, pair[:1]) != strings.Count(r.Expr, pair[1:]) {
 					t.Errorf("the alert %s has unbalanced %s in its expression %s", r.Alert, pair, r.Expr)
