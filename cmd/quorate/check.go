@@ -89,14 +89,16 @@ func fetchState(ctx context.Context, socket string) (*fsm.State, error) {
 func printCheckReport(cmd *cobra.Command, r preflight.Report) error {
 	err := printResult(cmd, r, func(p *termui.Page) {
 		for _, n := range r.Notes {
-			fmt.Fprintln(p, "note:", n)
+			p.Printf("note: %s\n", n)
 		}
 		writeCheckWarnings(p, r)
 		switch {
 		case r.OK:
-			fmt.Fprintf(p, "ok: %s\n%s", r.File, r.Plan.Text())
+			p.Printf("ok: %s\n", r.File)
+			p.WriteString(r.Plan.Text())
 		case r.Valid:
-			fmt.Fprintf(p, "valid: %s\n%s", r.File, r.Plan.Text())
+			p.Printf("valid: %s\n", r.File)
+			p.WriteString(r.Plan.Text())
 		}
 	})
 	switch {
@@ -121,7 +123,8 @@ func printCheckReport(cmd *cobra.Command, r preflight.Report) error {
 func writeCheckWarnings(p *termui.Page, r preflight.Report) {
 	for _, f := range r.Findings {
 		if !f.IsError() {
-			fmt.Fprintln(p, p.Render(termui.Warn, "warning:"), diagnose.WithID(f.Message, f.ID))
+			p.WriteString(p.Render(termui.Warn, "warning:"))
+			p.Printf(" %s\n", diagnose.WithID(f.Message, f.ID))
 		}
 	}
 }

@@ -54,7 +54,7 @@ as much as it can; README.txt in the archive lists the missing files. Secrets ar
 			if output == "-" {
 				name = "the archive"
 				summaryOut = cmd.ErrOrStderr()
-				err = writeOutput(cmd.OutOrStdout(), string(r.Archive))
+				err = writeOutput(termui.Raw(cmd.OutOrStdout()), string(r.Archive))
 			} else {
 				err = durable.Replace(name, r.Archive, 0o600)
 			}

@@ -152,7 +152,7 @@ func (q eventsQuery) tail(cmd *cobra.Command, client *api.Client, first api.Even
 	if q.asJSON {
 		emit = func(all []api.Event) error {
 			for _, e := range all {
-				if err := json.NewEncoder(out).Encode(e); err != nil {
+				if err := json.NewEncoder(termui.Raw(out)).Encode(e); err != nil {
 					return fmt.Errorf("write the output: %w", err)
 				}
 			}

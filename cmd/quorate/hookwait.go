@@ -14,6 +14,7 @@ import (
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/initsys"
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/termui"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/syncx"
 )
@@ -100,7 +101,8 @@ func (w *hookWait) printProgress(v nodestatus.VIPStatus) {
 func (w *hookWait) warnIfStopFailed(v nodestatus.VIPStatus, node string) {
 	if failure, failed := v.StopHookFailureOn(node); failed {
 		fmt.Fprintf(w.progress, "warning: the %s hook of %s failed on %s, so the service may still be running there: "+
-			"%s; fix the cause, and run `quorate rerun %[2]s --node %[3]s`\n", failure.Hook, v.Name, node, failure.Error)
+			"%s; fix the cause, and run `quorate rerun %[2]s --node %[3]s`\n",
+			failure.Hook, v.Name, node, termui.Escape(failure.Error))
 	}
 }
 
@@ -119,8 +121,9 @@ func startFailureError(ctx context.Context, client *api.Client, v nodestatus.VIP
 	if v.Owner != node {
 		outcome = "The group has moved on to " + cmp.Or(v.Owner, "no node")
 	}
+	cause := humanize.Prefixed(": ", termui.Escape(there.StartError))
 	return fmt.Errorf("the before_active hook of %s failed on %s%s\n%s. Run `quorate status`, and see the hook's "+
-		"output in %s on %[2]s", v.Name, node, humanize.Prefixed(": ", there.StartError), outcome, initsys.Daemon.Log())
+		"output in %s on %[2]s", v.Name, node, cause, outcome, initsys.Daemon.Log())
 }
 
 // findFailedNode returns the node on which the before_active hook of a group failed last.

@@ -14,6 +14,7 @@ import (
 	"github.com/quorate/quorate/internal/config/values"
 	"github.com/quorate/quorate/internal/keepalived"
 	shell "github.com/quorate/quorate/internal/keepalived/script"
+	"github.com/quorate/quorate/internal/termui"
 )
 
 type importFlags struct {
@@ -98,7 +99,7 @@ func importFiles(f importFlags, args []string, stdout, stderr io.Writer) error {
 // outputFileName returns the path of the regular file that stdout is redirected to. Otherwise it
 // returns the file name that the documentation uses.
 func outputFileName(stdout io.Writer) string {
-	if f, ok := stdout.(*os.File); ok {
+	if f, ok := termui.Raw(stdout).(*os.File); ok {
 		info, err := f.Stat()
 		name, linkErr := os.Readlink(fmt.Sprintf("/proc/self/fd/%d", f.Fd()))
 		if err == nil && linkErr == nil && info.Mode().IsRegular() {

@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"fmt"
 
 	"github.com/spf13/cobra"
 
@@ -37,7 +36,7 @@ command again to finish it. Requires root.`,
 	}, daemonCommand[api.KeyRotated]{
 		request: ignoreArgs((*api.Client).RotateKey),
 		render: func(p *termui.Page, r api.KeyRotated) {
-			fmt.Fprintf(p, "all nodes use the new key %s; the old key %s is no longer accepted\n", r.Key, r.OldKey)
+			p.Printf("all nodes use the new key %s; the old key %s is no longer accepted\n", r.Key, r.OldKey)
 		},
 	})
 	c.AddCommand(rotate)

@@ -32,13 +32,13 @@ func printResult(cmd *cobra.Command, value any, render func(*termui.Page)) error
 	if err != nil {
 		return fmt.Errorf("encode the output: %w", err)
 	}
-	return printf(cmd, "%s\n", b)
+	return writeOutput(termui.Raw(cmd.OutOrStdout()), string(b)+"\n")
 }
 
 // printPage renders human-readable text and writes it to w, which is the command's stdout or
 // stderr.
 func printPage(cmd *cobra.Command, w io.Writer, render func(*termui.Page)) error {
-	return writeOutput(w, renderPage(outputScreen(cmd, w), render))
+	return writeOutput(termui.Raw(w), renderPage(outputScreen(cmd, w), render))
 }
 
 // outputScreen returns the width and color settings for w, taking --color into account.

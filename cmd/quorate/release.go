@@ -81,9 +81,9 @@ so that two hosts cannot use it, and the command fails with instructions.`,
 		render: func(p *termui.Page, r releaseReport) { // prints nothing if there was nothing to do
 			switch {
 			case len(r.Groups) > 0:
-				fmt.Fprintf(p, "released %s\n", humanize.Join(r.Groups))
+				p.Printf("released %s\n", humanize.Join(r.Groups))
 			case len(r.Removed) > 0:
-				fmt.Fprintf(p, "the daemon is not running; removed its stale state: %s\n", humanize.Join(r.Removed))
+				p.Printf("the daemon is not running; removed its stale state: %s\n", humanize.Join(r.Removed))
 			}
 		},
 	})

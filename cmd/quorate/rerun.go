@@ -132,10 +132,10 @@ func renderRerun(p *termui.Page, r rerunReport) {
 	switch {
 	case r.Error != "": // exitError reports the failure
 	case r.Hook == "":
-		fmt.Fprintf(p, "%s: no hook to run on %s; restarted any owner-only health checks and cleared any hook failure\n",
+		p.Printf("%s: no hook to run on %s; restarted any owner-only health checks and cleared any hook failure\n",
 			r.Group, r.Node)
 	default:
-		fmt.Fprintf(p, "%s: the %s hook succeeded on %s in %d ms\n", r.Group, r.Hook, r.Node, r.TookMS)
+		p.Printf("%s: the %s hook succeeded on %s in %d ms\n", r.Group, r.Hook, r.Node, r.TookMS)
 	}
 }
 
@@ -144,5 +144,5 @@ func (r rerunReport) exitError() error {
 		return nil
 	}
 	return fmt.Errorf("the %s hook of %s failed on %s: %s; see its output in %s on %[3]s",
-		r.Hook, r.Group, r.Node, r.Error, initsys.Daemon.Log())
+		r.Hook, r.Group, r.Node, termui.Escape(r.Error), initsys.Daemon.Log())
 }

@@ -77,7 +77,7 @@ func runShadow(cmd *cobra.Command, file string, duration time.Duration) error {
 		return err
 	}
 	surviveBrokenPipes()
-	log := logging.NewLogger(cfg, cmd.ErrOrStderr())
+	log := logging.NewLogger(cfg, termui.Raw(cmd.ErrOrStderr()))
 	defer log.Close()
 	fmt.Fprintf(cmd.ErrOrStderr(), "to query this node, run: quorate status --socket %s\n",
 		daemon.ShadowConfig(cfg).Socket)

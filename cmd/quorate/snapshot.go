@@ -52,7 +52,7 @@ configuration (including VRRP passwords), the nodes, the owners and the history.
 		Example: "  quorate snapshot save /var/backups/quorate.json",
 		Args:    exactArgs(1, "a file"),
 	}, daemonCommand[snapshotSaveReport]{request: saveSnapshot, render: func(p *termui.Page, r snapshotSaveReport) {
-		fmt.Fprintf(p, "saved %s: cluster %s, revision %d, index %d\n", r.File, r.Cluster, r.Revision, r.Index)
+		p.Printf("saved %s: cluster %s, revision %d, index %d\n", r.File, r.Cluster, r.Revision, r.Index)
 	}})
 }
 
@@ -102,7 +102,7 @@ func renderRestored(p *termui.Page, r api.Restored) {
 	renderApplied(p, r.Applied)
 	list := func(nodes []string, what string) {
 		if len(nodes) > 0 {
-			fmt.Fprintf(p, "%s: %s\n", humanize.Join(nodes), what)
+			p.Printf("%s: %s\n", humanize.Join(nodes), what)
 		}
 	}
 	list(r.Drained, "drained")

@@ -47,7 +47,7 @@ Scroll with the arrow keys, k and j, or Page Up and Page Down. Quit with q or Ct
 			ctx, cancel := context.WithCancel(cmd.Context())
 			defer cancel()
 			w := newWatchModel(outputScreen(cmd, cmd.OutOrStdout()), daemonWatchSource{ctx, client})
-			_, err = tea.NewProgram(w, tea.WithContext(ctx), tea.WithOutput(cmd.OutOrStdout())).Run()
+			_, err = tea.NewProgram(w, tea.WithContext(ctx), tea.WithOutput(termui.Raw(cmd.OutOrStdout()))).Run()
 			if errors.Is(err, tea.ErrInterrupted) ||
 				errors.Is(err, tea.ErrProgramKilled) && cmd.Context().Err() != nil {
 				return nil // an interrupt is the normal way to exit

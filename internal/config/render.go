@@ -11,6 +11,7 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/termui"
 )
 
 // Render returns c as a configuration file that Parse accepts: the node-local keys followed by the
@@ -182,7 +183,12 @@ func valueNode(v any) *yaml.Node {
 // stringNode returns a string scalar, which the encoder quotes if YAML would otherwise parse it as
 // another type.
 func stringNode(s string) *yaml.Node {
-	return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: s}
+	n := &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: s}
+	if termui.EscapeLines(s) != s {
+		// Commands print the YAML with escapes, which keep their meaning only in double quotes.
+		n.Style = yaml.DoubleQuotedStyle
+	}
+	return n
 }
 
 // plainNode returns an unquoted scalar for a number, boolean or enum value.

@@ -2,6 +2,7 @@ package termui
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 )
 
@@ -10,6 +11,29 @@ type Page struct {
 	Screen
 	strings.Builder
 }
+
+// String returns the page with all control characters escaped, except for line breaks, tabs and, on
+// a screen with colours, the sequences of the styles.
+func (p *Page) String() string {
+	text := p.Builder.String()
+	if !p.Color {
+		return EscapeLines(text)
+	}
+	var b strings.Builder
+	done := 0
+	for _, at := range styleSequence.FindAllStringIndex(text, -1) {
+		b.WriteString(EscapeLines(text[done:at[0]]))
+		b.WriteString(text[at[0]:at[1]])
+		done = at[1]
+	}
+	return b.String() + EscapeLines(text[done:])
+}
+
+// styleSequence matches the sequence of every Style.
+var styleSequence = regexp.MustCompile(`\x1b\[(0|1|2|31|32|33)m`)
+
+// Printf appends text that Sprintf has formatted, without wrapping it.
+func (p *Page) Printf(format string, args ...any) { p.WriteString(Sprintf(format, args...)) }
 
 // StyledLine appends a formatted line in the given style. A line that is too wide for the screen is
 // wrapped, with continuation lines indented by two columns.

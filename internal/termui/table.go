@@ -45,6 +45,7 @@ func (s Screen) FormatTable(rows Table) string {
 	if len(rows) == 0 {
 		return ""
 	}
+	rows = escapeCells(rows)
 	columns := 0
 	for _, r := range rows {
 		columns = max(columns, len(r))
@@ -68,6 +69,17 @@ func (s Screen) FormatTable(rows Table) string {
 		s.writeRow(&b, r, widths)
 	}
 	return b.String()
+}
+
+// escapeCells returns a copy of rows with escaped text, so that the widths include the escapes.
+func escapeCells(rows Table) Table {
+	out := make(Table, len(rows))
+	for i, r := range rows {
+		for _, c := range r {
+			out[i] = append(out[i], c.Style.Cell(Escape(c.Text)))
+		}
+	}
+	return out
 }
 
 func styleHeader(r []Cell) []Cell {

@@ -50,6 +50,9 @@ type Screen struct {
 
 // IsTerminal reports whether stream, a reader or writer, is a terminal.
 func IsTerminal(stream any) bool {
+	if w, ok := stream.(io.Writer); ok {
+		stream = Raw(w)
+	}
 	f, ok := stream.(*os.File)
 	return ok && xterm.IsTerminal(int(f.Fd()))
 }
@@ -63,7 +66,7 @@ func NewScreen(w io.Writer, mode ColorMode) Screen {
 		s.Width = n
 	} else if terminal {
 		// This does not fail for a terminal. If it did, the width would be unlimited.
-		s.Width, _, _ = xterm.GetSize(int(w.(*os.File).Fd()))
+		s.Width, _, _ = xterm.GetSize(int(Raw(w).(*os.File).Fd()))
 	}
 	// NO_COLOR applies if it is set and not empty; see https://no-color.org.
 	plain := os.Getenv("NO_COLOR") != "" || os.Getenv("TERM") == "dumb"
@@ -88,15 +91,19 @@ const (
 // so they suit its background.
 func (s Style) String() string { return [...]string{"0", "1", "32", "33", "31", "2"}[s] }
 
-// Render applies a style to each line of text. It returns text unchanged if colours are disabled.
+// sequence returns the escape sequence that selects the style.
+func (s Style) sequence() string { return "\x1b[" + s.String() + "m" }
+
+// Render escapes unstyled text, and applies a style to each of its lines if colours are enabled.
 func (s Screen) Render(style Style, text string) string {
+	text = EscapeLines(text)
 	if !s.Color || style == Plain || text == "" {
 		return text
 	}
 	lines := strings.Split(text, "\n")
 	for i, l := range lines {
 		if l != "" {
-			lines[i] = "\x1b[" + style.String() + "m" + l + "\x1b[0m"
+			lines[i] = style.sequence() + l + Plain.sequence()
 		}
 	}
 	return strings.Join(lines, "\n")
@@ -106,26 +113,14 @@ func (s Screen) Render(style Style, text string) string {
 // and addresses contain no wide characters.
 func width(text string) int { return utf8.RuneCountInString(text) }
 
-// Wrap breaks unstyled text at spaces into lines that fit the screen. Every line except the first
-// is prefixed with indent.
+// Wrap escapes one line of unstyled text, and breaks it at spaces into lines that fit the screen.
+// Every line except the first is prefixed with indent.
 func (s Screen) Wrap(text, indent string) string {
+	text = Escape(text)
 	if s.Width == 0 {
 		return text
 	}
-	var out []string
-	for i, line := range strings.Split(text, "\n") {
-		avail := s.Width
-		if i > 0 {
-			avail -= width(indent)
-		}
-		for j, l := range wrapLine(line, avail, s.Width-width(indent)) {
-			if i+j > 0 {
-				l = indent + l
-			}
-			out = append(out, l)
-		}
-	}
-	return strings.Join(out, "\n")
+	return strings.Join(wrapLine(text, s.Width, s.Width-width(indent)), "\n"+indent)
 }
 
 // wrapLine splits line into a first line of at most firstWidth columns and further lines of at most

@@ -24,7 +24,7 @@ func TestWrap(t *testing.T) {
 		"after a comma":   {10, "10.0.0.1,10.0.0.2", "", "10.0.0.1,\n10.0.0.2"},
 		"after a slash":   {12, "/run/quorate/quorate.sock", "", "/run/\nquorate/\nquorate.sock"},
 		"anywhere":        {4, "abcdefghij", "", "abcd\nefgh\nij"},
-		"newlines kept":   {9, "one\ntwo three four", "  ", "one\n  two\n  three\n  four"},
+		"newline escaped": {9, "one\ntwo three four", "  ", "one\\ntwo\n  three\n  four"},
 		"first indented":  {10, "  do: something else", "      ", "  do:\n      some\n      thin\n      g\n      else"},
 		"indent too wide": {1, "ab", "  ", "a\n  b"},
 		"multibyte runes": {5, "→→→ →→→", "", "→→→\n→→→"},

@@ -3,38 +3,38 @@ package preflight
 import (
 	"fmt"
 	"math"
-	"strings"
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/termui"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 // Text returns the plan as human-readable text.
 func (p *Plan) Text() string {
-	b := &strings.Builder{}
+	b := &termui.Page{}
 	if m := p.clusterPlan; m != nil {
-		fmt.Fprintf(b, "node %s of cluster %s: %s, at %s, TCP and UDP\n", p.Node, p.Cluster, m.Role, m.Address)
-		fmt.Fprintf(b, "forms or joins the cluster with %s: %s\n", humanize.Count(len(m.Peers), "peer"),
+		b.Printf("node %s of cluster %s: %s, at %s, TCP and UDP\n", p.Node, p.Cluster, m.Role, m.Address)
+		b.Printf("forms or joins the cluster with %s: %s\n", humanize.Count(len(m.Peers), "peer"),
 			humanize.Join(m.Peers))
-		fmt.Fprintf(b, "data directory %s; API socket %s\n", m.DataDir, p.Socket)
-		fmt.Fprintf(b, "lease %s, renewed every %s, enforced by fence %s; worst-case failover time %s\n",
+		b.Printf("data directory %s; API socket %s\n", m.DataDir, p.Socket)
+		b.Printf("lease %s, renewed every %s, enforced by fence %s; worst-case failover time %s\n",
 			humanize.PreciseDuration(m.LeaseMS), humanize.PreciseDuration(m.RenewMS),
 			diagnose.DescribeFence(m.Fence, m.FenceAttached),
 			humanize.PreciseDuration(math.Ceil(m.WorstFailoverMS*10)/10))
-		fmt.Fprintf(b, "if several faults coincide, a failover can take %s; `quorate explain timing` shows why\n",
+		b.Printf("if several faults coincide, a failover can take %s; `quorate explain timing` shows why\n",
 			humanize.PreciseDuration(m.CompoundFailoverMS))
 		if m.Witness != nil {
-			b.WriteString(m.Witness.text() + "\n")
+			b.Printf("%s\n", m.Witness.text())
 		}
 	} else {
-		fmt.Fprintf(b, "node %s: standalone VRRP router; API socket %s\n", p.Node, p.Socket)
-		b.WriteString(diagnose.NoSingleOwner + "\n")
+		b.Printf("node %s: standalone VRRP router; API socket %s\n", p.Node, p.Socket)
+		b.Printf("%s\n", diagnose.NoSingleOwner)
 	}
 	if p.HTTP != "" {
-		fmt.Fprintf(b, "status page, metrics and read-only API on http://%s\n", p.HTTP)
+		b.Printf("status page, metrics and read-only API on http://%s\n", p.HTTP)
 	}
 	if len(p.VIPs) == 0 {
 		b.WriteString("no VIP groups\n")
@@ -43,13 +43,13 @@ func (p *Plan) Text() string {
 		p.writeGroup(b, g)
 	}
 	for _, c := range p.Checks {
-		b.WriteString(c.text() + "\n")
+		b.Printf("%s\n", c.text())
 	}
 	return b.String()
 }
 
-func (p *Plan) writeGroup(b *strings.Builder, g groupPlan) {
-	fmt.Fprintf(b, "group %s: %s%s",
+func (p *Plan) writeGroup(b *termui.Page, g groupPlan) {
+	b.Printf("group %s: %s%s",
 		g.Name, humanize.Join(slicesx.Map(g.Addresses, addressPlan.text)),
 		humanize.Prefixed("; placement ", g.Placement))
 	if p.clusterPlan != nil && p.Role == fsm.Witness.String() {
@@ -58,27 +58,27 @@ func (p *Plan) writeGroup(b *strings.Builder, g groupPlan) {
 	if g.VRRP == nil {
 		b.WriteString("; no VRRP adverts\n")
 	} else {
-		b.WriteString(g.VRRP.text() + "\n")
+		b.Printf("%s\n", g.VRRP.text())
 	}
 	if c := g.placementText(); c != "" {
-		b.WriteString("  " + c + "\n")
+		b.Printf("  %s\n", c)
 	}
 	if g.BeforeActive {
 		b.WriteString("  the VIPs are down until the service has stopped on the previous owner and before_active has " +
 			"succeeded; this adds to every failover and move\n")
 	}
 	for _, r := range g.Routes {
-		b.WriteString("  " + r.text() + "\n")
+		b.Printf("  %s\n", r.text())
 	}
 	for _, r := range g.Rules {
-		b.WriteString("  " + r.text() + "\n")
+		b.Printf("  %s\n", r.text())
 	}
 	b.WriteString("  " + g.Announce.text())
 	if g.ResetConnections {
 		b.WriteString("; TCP connections are reset on a planned move")
 	}
 	if g.KeepConnectionsMS > 0 {
-		fmt.Fprintf(b, "\n  after a planned move, open TCP connections stay on the previous owner for up to %s; two "+
+		b.Printf("\n  after a planned move, open TCP connections stay on the previous owner for up to %s; two "+
 			"hosts serve clients during that time, which is unsafe for a database primary",
 			humanize.PreciseDuration(g.KeepConnectionsMS))
 		if p.clusterPlan != nil && p.Fence == config.Lifetime.String() {
