@@ -24,5 +24,5 @@ func (q *quorumLogger) update(log *slog.Logger, s nodestatus.Status) {
 			unreachable = append(unreachable, m.Name)
 		}
 	}
-	log.Warn("lost quorum: this node cannot reach a majority of voters", "unreachable", unreachable)
+	log.Error("lost quorum: this node cannot reach a majority of voters", "unreachable", unreachable)
 }

@@ -3,11 +3,14 @@ package daemon
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/quorate/quorate/internal/cluster"
 	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/doctor/findinglog"
 	"github.com/quorate/quorate/internal/host"
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/util/syncx"
 )
 
 // A standaloneNode is a plain VRRP router (election: vrrp). It has no cluster and no leases, and
@@ -60,12 +63,26 @@ func (n *standaloneNode) open() error {
 // serve runs all tasks until the agent has released all groups and stopped, or a task fails.
 func (n *standaloneNode) serve(ctx context.Context) error {
 	tasks := slices.Concat(n.commonTasks(nil, n.onAddressGone), n.liveTasks())
-	tasks = append(tasks, n.tableRemovalTask())
+	tasks = append(tasks, n.tableRemovalTask(), cluster.Task{Name: "findings", Run: n.logFindings})
 	stopHooks := n.start(ctx)
 	defer stopHooks()
 	n.log.Warn("quorate started as a standalone VRRP router: a single owner is not guaranteed",
 		"version", n.opt.Version, "node", n.cfg.Node)
 	return cluster.RunAgent(ctx, n.agent, tasks...)
+}
+
+// findingsInterval is how often a router evaluates its status for the log.
+const findingsInterval = 5 * time.Second
+
+// logFindings logs the changes of the router's findings until ctx is done.
+func (n *standaloneNode) logFindings(ctx context.Context) error {
+	findings := findinglog.New(n.log)
+	for syncx.Sleep(ctx, syncx.AlignedDelay(findingsInterval)) {
+		if s, err := n.status(ctx); err == nil {
+			findings.Update(time.Now(), s)
+		}
+	}
+	return nil
 }
 
 // close releases the resources that open acquired and serve did not release.

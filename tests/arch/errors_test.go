@@ -29,6 +29,8 @@ var loggedErrors = map[string]string{
 		"DuplicateVIPMessage(a)": "OtherClusters.Problems",
 	"internal/cluster/names.go: " +
 		"two nodes have the same identity: one of them is misconfigured or cloned": "Member.describeClashes",
+	"internal/cluster/quorumlog.go: " +
+		"lost quorum: this node cannot reach a majority of voters": "the finding quorum",
 	"internal/cluster/supersede.go: " +
 		"this node's cluster was superseded, but the record of the other cluster is unreadable": "the state superseded",
 	"internal/cluster/membership.go: " +

@@ -243,7 +243,10 @@ func TestNoStandbyIsAProblem(t *testing.T) {
 		t.Errorf("the doctor's findings about the missing standby = %+v, want exactly one, with the ID standby", found)
 	}
 
+	waitForLog(t, owner, time.Minute, `level=WARN msg="finding began" id=standby`)
+
 	expectCLI(t, c, owner, 0, nil, "undrain", standbys[0].Name)
+	waitForLog(t, owner, 2*time.Minute, `msg="finding ended" id=standby`)
 	waitUntil(t, "quorate_problems is 0 after the undrain", eventually.Slack, func() bool {
 		_, scraped := httpGet(t, owner, "/metrics")
 		return strings.Contains(scraped, "\nquorate_problems 0\n")
