@@ -91,6 +91,7 @@ func TestHeadlineWithoutDaemon(t *testing.T) {
 		must.Do(t, err)
 		checkHeadline(t, configure(t, t.TempDir(), ""),
 			"OUTAGE: the daemon is not running, and another program holds 10.0.0.200/24 on eth0", "",
-			"if that program is keepalived, run `systemctl stop keepalived`, then run `systemctl start quorate`")
+			"if that program is keepalived, run `systemctl disable --now keepalived`, "+
+				"then run `systemctl start quorate`")
 	})
 }

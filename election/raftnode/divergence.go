@@ -39,8 +39,9 @@ func (n *Node) checkDivergence(a *raft.AppendEntriesRequest) error {
 			return fmt.Errorf("the Raft log has diverged: entry %d on this node (term %d) differs from that of the "+
 				"leader %s (term %d). A voter lost committed entries, usually because the witness's disk was "+
 				"restored from an older copy. The cluster continues with the leader's log and without this node's "+
-				"later entries. To accept that, delete %s on this host and start quorate. To keep this node's state "+
-				"instead, stop quorate on the other nodes and run `quorate recover` on this host",
+				"later entries. To accept that, delete %s on this host, run `quorate remove` for this node on "+
+				"another node, and start quorate. To keep this node's state instead, run `quorate recover` on this "+
+				"host as described in docs/disaster-recovery.md",
 				e.Index, own.Term, n.trans.DecodePeer(a.Addr), e.Term, n.stores.path)
 		}
 		if !same {

@@ -165,7 +165,7 @@ func ManualVIPMessage(s kernel.InterfaceAddress) string {
 	return fmt.Sprintf("%s is configured on %s outside quorate, and another node may hold it, so the fence stays "+
 		"attached and blocks it. Remove it (`ip address del %[1]s dev %[2]s`, and from the host's network "+
 		"configuration), then run `quorate release`. If this host, and not the cluster, should use the "+
-		"address, run `quorate release --unguard`", s.Prefix, s.Link)
+		"address, stop quorate on all nodes and run `quorate release --unguard`", s.Prefix, s.Link)
 }
 
 // EndConnections ends the connections that would keep sending from one of the cluster's VIPs once

@@ -83,9 +83,9 @@ var clusterCatalog = map[string]catalogEntry{
 	"other-formation": {
 		cause:  "Two clusters with the same name and key were formed separately.",
 		impact: "neither cluster knows about the other's owners",
-		fix: "find out which cluster holds the VIPs and keep it. On each node of the other cluster, stop " +
-			"quorate, delete `data_dir`, and start it again",
-		topic: "safety.md",
+		fix: "wait a few seconds until one cluster steps down. `quorate status` on its nodes then shows how to " +
+			"join the other",
+		topic: "safety.md#two-clusters-with-the-same-name-and-key",
 	},
 	"other-key": {
 		cause:  "Two nodes have different cluster keys, or certificates from different CAs.",
@@ -127,8 +127,9 @@ var clusterCatalog = map[string]catalogEntry{
 	"superseded": {
 		cause:  "This node's cluster found another with the same name and key, and stepped down.",
 		impact: "this node no longer holds VIPs, so that no VIP has two owners",
-		fix:    "stop quorate, delete `data_dir`, and start it again to join the other cluster",
-		topic:  "safety.md",
+		fix: "if the other cluster still lists this node, run `quorate remove NODE` there. Then stop quorate, " +
+			"delete `data_dir`, and start it again to join the other cluster",
+		topic: "safety.md#two-clusters-with-the-same-name-and-key",
 	},
 	"unknown": {
 		cause:  "`quorate doctor` or `quorate check` could not run a test. The message gives the reason.",

@@ -5,8 +5,8 @@ var hostCatalog = map[string]catalogEntry{
 	"address-gone": {
 		cause:  "The node address is no longer configured on the host, for example after a DHCP change.",
 		impact: "the other nodes cannot reach this one",
-		fix:    "add the address back, or update `address` in the configuration file and restart quorate",
-		topic:  "nodes.md",
+		fix:    "add the address back, or update `address` and `peers` and restart quorate",
+		topic:  "nodes.md#change-the-ip-address-of-a-node",
 	},
 	"address-proto": {
 		cause:  "The kernel is older than Linux 5.18 and cannot tag addresses with a protocol.",

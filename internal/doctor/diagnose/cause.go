@@ -21,9 +21,9 @@ var mismatchTexts = map[nodestatus.LinkState]struct{ message, advice string }{
 	"other-cluster": {"{node} has a different `cluster` name than {other}",
 		"set `cluster` on {node} to the name that {other} uses, then restart quorate on {node}"},
 	"other-version": {"{node} runs a version that is incompatible with that of {other}",
-		"install the same version on {node} as on {other}"},
+		"upgrade the older of the two: docs/upgrade.md"},
 	"other-formation": {"{node} and {other} belong to different clusters with the same name",
-		"find out which cluster holds the VIPs, and keep that one: docs/findings.md#other-formation"},
+		"wait until one cluster steps down, then run `quorate status` on its nodes"},
 	"bad-certificate": {"{node} and {other} reject each other's certificate",
 		"renew the expired certificate; if none has expired, check the clocks"},
 }
@@ -123,8 +123,8 @@ func unformedFinding(s nodestatus.Status) Finding {
 func addressGoneFinding(s nodestatus.Status) Finding {
 	f := newFinding("address-gone", Warning,
 		"this node's address is no longer configured on the host: "+s.NodeAddressMissing,
-		"add the address back to its interface; if the host's address has changed permanently, update `address` in "+
-			"this node's configuration file and restart quorate").about(s.Node)
+		"add the address back to its interface; if the host's address has changed permanently, update `address` and "+
+			"`peers` as described in docs/nodes.md#change-the-ip-address-of-a-node").about(s.Node)
 	if !s.Quorum {
 		f.Grade = Outage
 	}
