@@ -80,6 +80,27 @@ func TestHeadlineWithoutDaemon(t *testing.T) {
 		checkHeadline(t, file, "OUTAGE: the daemon is not running; it exited with: ", "run it as root",
 			"correct the error, then run `systemctl start quorate`")
 	})
+	t.Run("startup", func(t *testing.T) {
+		for name, tc := range map[string]struct{ old, new, want string }{
+			"address":  {"address: 10.0.0.1:", "address: 10.0.0.2:", "not an address of this host"},
+			"data_dir": {"/data\n", "/key/data\n", "a component of the path is a file"},
+		} {
+			t.Run(name, func(t *testing.T) {
+				enterNetns(t)
+				dir := t.TempDir()
+				file := configure(t, dir, "")
+				text := string(must.Get(os.ReadFile(file))(t))
+				must.Do(t, os.WriteFile(file, []byte(strings.Replace(text, tc.old, tc.new, 1)), 0o600))
+				run := exec.Command(os.Args[0], "run", "--config", file)
+				run.Env = append(os.Environ(), exampleRoot+"="+dir)
+				if out, err := run.CombinedOutput(); err == nil {
+					t.Fatalf("run succeeded, want an error:\n%s", out)
+				}
+				checkHeadline(t, file, "OUTAGE: the daemon is not running; it exited with: ", tc.want,
+					"correct the error, then run `systemctl start quorate`")
+			})
+		}
+	})
 	t.Run("an address that keepalived holds here", func(t *testing.T) {
 		enterNetns(t)
 		eth0, err := netlink.LinkByName("eth0")

@@ -85,7 +85,7 @@ func Inspect(file, socket string) Report {
 	report.Node = cfg.Node
 	report.Cluster = cfg.Cluster
 	report.Socket = cfg.Socket
-	if report.ExitError, err = readExitError(cfg.DataDir); err != nil {
+	if report.ExitError, err = readExitError(cfg); err != nil {
 		unknown("why the daemon exited", err)
 	}
 	var entries map[netip.Addr]election.Instant
