@@ -59,6 +59,15 @@ type LinkMeter struct {
 	out, in        lossEstimate
 	rtt            time.Duration
 	measured       bool
+	sustained      sustainedLoss
+}
+
+// A sustainedLoss estimates packet loss without the renewals that are lost in a single interruption,
+// such as those that overflow the receive queue of a paused node.
+type sustainedLoss struct {
+	out, in     lossEstimate
+	lastSilence Instant // when the last silence of half a lease or more ended
+	ignoreUntil Instant
 }
 
 // A lossEstimate compares the advance of a sender's and a receiver's counter.
@@ -75,6 +84,8 @@ func (m *LinkMeter) OnSent() { m.sent++ }
 // which the peer counts as unreachable.
 func (m *LinkMeter) OnReceived(now Instant, r Renewal, self fsm.InstanceID, lease time.Duration) {
 	gap := now.Sub(m.lastArrival)
+	// After a pause, queued renewals arrive together with new ones, so only the stamps show the gap.
+	m.sustained.recordSilence(now, max(gap, r.Stamp.At.Sub(m.lastStamp)), lease)
 	m.received++
 	m.lastStamp = r.Stamp.At
 	m.lastArrival = now
@@ -83,23 +94,46 @@ func (m *LinkMeter) OnReceived(now Instant, r Renewal, self fsm.InstanceID, leas
 	if !ok {
 		m.out = lossEstimate{}
 		m.in = lossEstimate{}
+		m.sustained = sustainedLoss{}
 		return
 	}
 	decay := math.Exp2(-float64(gap) / float64(lossHalfLife))
 	m.out.decay(decay)
 	m.in.decay(decay)
+	m.sustained.out.decay(decay)
+	m.sustained.in.decay(decay)
 	if gap >= lease {
 		m.out.hasBase = false
 		m.in.hasBase = false
 	}
 	m.in.update(c.Sent, m.received)
+	m.sustained.in.update(c.Sent, m.received)
 	if r.ContactAge(self) >= lease {
 		m.out.hasBase = false
+		m.sustained.out.hasBase = false
 		return
 	}
 	m.out.update(m.sent, c.Received)
+	m.sustained.out.update(m.sent, c.Received)
 	if rtt := time.Duration(microseconds(now)-c.Echo) * time.Microsecond; rtt < lease {
 		m.rtt = SmoothRTT(m.rtt, rtt)
+	}
+}
+
+// recordSilence excludes the current renewal from the estimates if it follows an interruption: a
+// silence of a lease, or an isolated one of half a lease. Heavy loss causes such silences too, but
+// repeatedly.
+func (s *sustainedLoss) recordSilence(now Instant, silence, lease time.Duration) {
+	if silence >= lease/2 {
+		isolated := now.Sub(s.lastSilence) >= max(lossHalfLife, 4*lease)
+		if isolated || silence >= lease {
+			s.ignoreUntil = now.Add(lease / 2) // by then the paused node has read its queue
+		}
+		s.lastSilence = now
+	}
+	if now < s.ignoreUntil {
+		s.out.hasBase = false
+		s.in.hasBase = false
 	}
 }
 
@@ -116,6 +150,12 @@ func (m *LinkMeter) Counters(now Instant, voter fsm.InstanceID) LinkCounters {
 // node.
 func (m *LinkMeter) Quality() (LinkQuality, bool) {
 	return LinkQuality{LossOut: m.out.fraction(), LossIn: m.in.fraction(), RTT: m.rtt}, m.measured
+}
+
+// SustainedQuality is like Quality, but does not count a pause of either node, or another single
+// interruption, as packet loss. It is the measurement to show to operators.
+func (m *LinkMeter) SustainedQuality() (LinkQuality, bool) {
+	return LinkQuality{LossOut: m.sustained.out.fraction(), LossIn: m.sustained.in.fraction(), RTT: m.rtt}, m.measured
 }
 
 // SmoothRTT adds a sample to a smoothed round-trip time, which is zero before the first sample. A

@@ -55,4 +55,67 @@ func TestLinkMeter(t *testing.T) {
 	if !ok || q.LossOut < 0.24 || q.LossOut > 0.26 || q.LossIn != 0 || (q.RTT-2*oneWay).Abs() > 100*time.Microsecond {
 		t.Errorf("Quality() = %+v, %v; want 25%% outbound loss, no inbound loss and a round trip of 20 ms", q, ok)
 	}
+	if got, _ := atA.SustainedQuality(); got != q {
+		t.Errorf("SustainedQuality() = %+v, want %+v like Quality, because the loss is steady", got, q)
+	}
+}
+
+// TestPauseIsNotLoss pauses one end of a link that loses nothing. The receive queue of that node
+// holds only the first renewals that arrive during the pause.
+func TestPauseIsNotLoss(t *testing.T) {
+	const (
+		lease    = time.Second
+		interval = lease / 16 // with retransmissions
+	)
+	for name, tc := range map[string]struct {
+		paused, queued int // in intervals
+		clockStops     bool
+	}{
+		"four leases":          {paused: 64, queued: 8},
+		"just over a lease":    {paused: 18, queued: 8},
+		"shorter than a lease": {paused: 14, queued: 7},
+		"without a queue":      {paused: 14},
+		"with a stopped clock": {paused: 64, queued: 8, clockStops: true},
+		"short, clock stopped": {paused: 14, clockStops: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			type end struct {
+				LinkMeter
+				id  fsm.InstanceID
+				now Instant
+			}
+			running := &end{id: fsm.InstanceID{1}, now: Instant(time.Hour)}
+			paused := &end{id: fsm.InstanceID{2}, now: Instant(2 * time.Hour)}
+			renew := func(from, to *end) Renewal {
+				from.OnSent()
+				return Renewal{Stamp: Timestamp{At: from.now}, Links: []LinkCounters{from.Counters(from.now, to.id)}}
+			}
+			exchange := func(rounds int) {
+				for range rounds {
+					running.OnReceived(running.now, renew(paused, running), running.id, lease)
+					paused.OnReceived(paused.now, renew(running, paused), paused.id, lease)
+					running.now = running.now.Add(interval)
+					paused.now = paused.now.Add(interval)
+				}
+			}
+			exchange(160)
+			var sent []Renewal
+			for range tc.paused {
+				sent = append(sent, renew(running, paused))
+				running.now = running.now.Add(interval)
+				if !tc.clockStops {
+					paused.now = paused.now.Add(interval)
+				}
+			}
+			for _, r := range sent[:tc.queued] {
+				paused.OnReceived(paused.now, r, paused.id, lease)
+			}
+			exchange(16)
+			for side, e := range map[string]*end{"running": running, "paused": paused} {
+				if q, ok := e.SustainedQuality(); !ok || q.Loss() != 0 {
+					t.Errorf("SustainedQuality() on the %s node = %+v, %v; want no loss", side, q, ok)
+				}
+			}
+		})
+	}
 }
