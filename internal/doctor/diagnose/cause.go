@@ -135,6 +135,7 @@ func addressGoneFinding(s nodestatus.Status) Finding {
 // check first.
 func noQuorumFinding(s nodestatus.Status) Finding {
 	var unreachable, stopped, addresses []string
+	var udpBlocked []nodestatus.MemberStatus
 	others := 0
 	for _, m := range s.Members {
 		if m.Instance == s.Instance || !m.Voter {
@@ -148,6 +149,9 @@ func noQuorumFinding(s nodestatus.Status) Finding {
 		addresses = append(addresses, m.Address)
 		if linkStateTo(s, m.Address) == nodestatus.LinkClosed {
 			stopped = append(stopped, m.Name)
+		}
+		if m.UDPBlocked {
+			udpBlocked = append(udpBlocked, m)
 		}
 	}
 	f := newFinding("quorum", Outage,
@@ -169,6 +173,9 @@ func noQuorumFinding(s nodestatus.Status) Finding {
 			joinWithVerb(unreachable))
 	}
 	switch responds := func(l nodestatus.LinkStatus) bool { return l.State != nodestatus.LinkNoReply }; {
+	case udpBlocked != nil:
+		f.Message += "; " + udpBlockedMessage(s, udpBlocked...)
+		f.Advice = udpBlockedAdvice(s, udpBlocked...)
 	case stopped != nil:
 		f.Advice = "start quorate on " + strings.Join(stopped, " and ") + "; if it is running, " +
 			firewallAdvice(addresses...)
@@ -220,6 +227,9 @@ func unreachableFinding(s nodestatus.Status, m nodestatus.MemberStatus) Finding 
 		f.Message = "node " + name + " came back with a new data_dir, but the cluster expects the old one"
 		f.Advice = fmt.Sprintf("if the old data_dir is lost, run `quorate remove %s`; the node then rejoins automatically",
 			m.Name)
+	case m.UDPBlocked && !m.Indirect:
+		f.Message += ": " + udpBlockedMessage(s, m)
+		f.Advice = udpBlockedAdvice(s, m)
 	case !m.Voter && m.Version != "" && fsm.VotePriority(m.VotePriority) != fsm.VoteLow:
 		// The node is visible through gossip, but does not take part in leases yet.
 		f = newFinding("joining", Warning, "node "+name+" is joining",
@@ -228,6 +238,10 @@ func unreachableFinding(s nodestatus.Status, m nodestatus.MemberStatus) Finding 
 		f.Subject = nodestatus.Subject{Node: s.Node, To: m.Name}
 		f.Message += " from " + s.Node + ", although a majority of voters reaches it"
 		f.Advice = "check the network between the two nodes, and " + firewallAdvice(m.Address)
+		if m.UDPBlocked {
+			f.Message += "; " + udpBlockedMessage(s, m)
+			f.Advice = udpBlockedAdvice(s, m)
+		}
 	case m.FailureReason != "":
 		f.Message = "quorate fails to start on node " + name + ": " + m.FailureReason
 		f.Advice = "fix that error on the node; the fence blocks its VIPs in the meantime"

@@ -123,6 +123,14 @@ func TestRootCauseComesFirst(t *testing.T) {
 			"no quorum: n2 and n3 are unreachable", "start quorate on n2 and n3", "recover"},
 		"partitioned": {formed(false, "n2 n3", link("2", "silent"), link("3", "silent")), Outage,
 			"no quorum: n2 and n3 are unreachable", "check its own cable", ""},
+		"UDP is blocked on this node": {with(formed(false, "n2 n3", link("2", "well"), link("3", "well")),
+			func(s *nodestatus.Status) {
+				s.Members[1].UDPBlocked = true
+				s.Members[2].UDPBlocked = true
+			}), Outage, "n1 reaches n2 and n3 over TCP, but not over UDP", "first of all on n1", "start"},
+		"UDP is blocked on a peer": {with(formed(true, "n3", link("3", "well")),
+			func(s *nodestatus.Status) { s.Members[2].UDPBlocked = true }),
+			Warning, "n1 reaches n3 over TCP, but not over UDP", "allow UDP on port 7950", "remove"},
 		"node address missing": {with(formed(false, "n2 n3", link("2", "silent"), link("3", "silent")),
 			func(s *nodestatus.Status) { s.NodeAddressMissing = "address: 10.0.0.1 is no address of this host" }),
 			Outage, "no longer configured on the host: address: 10.0.0.1 is no address", "add the address back",

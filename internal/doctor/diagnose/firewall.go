@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
+	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 // A firewall that drops packets looks like a host that is down, and one that rejects them looks
@@ -16,6 +17,33 @@ import (
 
 // firewallAdvice returns the advice to open the ports of the given node addresses.
 func firewallAdvice(addresses ...string) string {
+	return "check that the firewall allows TCP and UDP on " + describePorts(addresses)
+}
+
+// udpBlockedMessage describes the evidence that UDP is blocked between this node and the peers.
+func udpBlockedMessage(s nodestatus.Status, peers ...nodestatus.MemberStatus) string {
+	names := slicesx.Map(peers, func(m nodestatus.MemberStatus) string { return m.Name })
+	return s.Node + " reaches " + strings.Join(names, " and ") + " over TCP, but not over UDP"
+}
+
+// udpBlockedAdvice returns the advice for udpBlockedMessage. A fault that affects several peers, and
+// spares none, is probably on this host.
+func udpBlockedAdvice(s nodestatus.Status, peers ...nodestatus.MemberStatus) string {
+	where := "on both hosts"
+	reachesPeer := slices.ContainsFunc(s.Members, func(m nodestatus.MemberStatus) bool { return m.Alive && m.Name != s.Node })
+	switch {
+	case len(peers) > 1 && !reachesPeer:
+		where = "first of all on " + s.Node
+	case len(peers) > 1:
+		where = "on these hosts"
+	}
+	addresses := slicesx.Map(peers, func(m nodestatus.MemberStatus) string { return m.Address })
+	return "allow UDP on " + describePorts(addresses) + " in both directions, " + where +
+		" (`nft list ruleset`, security groups); `quorate doctor` tests each direction"
+}
+
+// describePorts names the ports of the given node addresses.
+func describePorts(addresses []string) string {
 	var ports []string
 	for _, a := range addresses {
 		if ap, err := netip.ParseAddrPort(a); err == nil {
@@ -23,10 +51,10 @@ func firewallAdvice(addresses ...string) string {
 		}
 	}
 	if len(ports) == 0 {
-		return "check that the firewall allows TCP and UDP on the node port"
+		return "the node port"
 	}
 	slices.Sort(ports)
-	return "check that the firewall allows TCP and UDP on port " + strings.Join(slices.Compact(ports), " and ")
+	return "port " + strings.Join(slices.Compact(ports), " and ")
 }
 
 // unreachableLinks returns the addresses of the peers to which the last connection failed.

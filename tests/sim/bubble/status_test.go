@@ -2,6 +2,7 @@ package bubble
 
 import (
 	"net/netip"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -87,6 +88,37 @@ vips: {web: {addresses: [10.0.0.200/24], checks: [svc]}}
 			s := h.status()
 			if f := diagnose.Findings(s)[0]; f.Code != "owner-failing" || f.Node != s.VIPs[0].Owner {
 				c.fail("the first finding on %s is %+v, want owner-failing on %s", h.name(), f, s.VIPs[0].Owner)
+			}
+		}
+		c.killAll()
+	})
+}
+
+// TestBlockedUDPIsNamed checks that a node blames UDP if only TCP passes, and never after a partition,
+// although its last TCP connections succeeded then too.
+func TestBlockedUDPIsNamed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const evidence = "over TCP, but not over UDP"
+		c := newCluster(t, 3, 1)
+		c.form()
+		h := c.hosts[2]
+		for _, other := range c.hosts[:2] {
+			c.net.setBlocked(other.addr.Addr(), h.addr.Addr(), true)
+		}
+		for range 40 {
+			c.run(250 * time.Millisecond)
+			h.wantNoReport(evidence)
+		}
+		c.net.healAll()
+		c.run(time.Minute)
+		h.wantVerdict(diagnose.Healthy)
+
+		c.net.blockUDP(h.addr.Addr())
+		c.await("a finding about UDP", 10*time.Second, func() bool { return strings.Contains(h.findingsText(), evidence) })
+		for range 30 {
+			c.run(time.Second)
+			if first := diagnose.Findings(h.status())[0]; !strings.Contains(first.Message, evidence) {
+				c.fail("with UDP blocked, the first finding is %q, want it to contain %q", first.Message, evidence)
 			}
 		}
 		c.killAll()
