@@ -16,6 +16,7 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"github.com/quorate/quorate/election/peerlink"
+	"github.com/quorate/quorate/internal/host"
 	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
@@ -195,6 +196,9 @@ func TestCheckWithKeepalivedRunning(t *testing.T) {
 	if _, stdout, stderr := quorate(t, "check", file); !strings.Contains(stdout+stderr, "leave keepalived running") {
 		t.Errorf("check printed:\n%s%s\nwant the advice to leave keepalived running", stdout, stderr)
 	}
+	unlock := must.Get(host.LockFence("prod"))(t) // as a running daemon does
+	expect(exitOK, "although quorate is running on this host", "disable --now keepalived")
+	unlock()
 	in.Close()
 	if cmd.Wait() == nil {
 		t.Error("the fake keepalived exited with 0 after its stdin was closed, want a failure from read(1)")

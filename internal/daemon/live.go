@@ -13,6 +13,7 @@ import (
 	"github.com/quorate/quorate/internal/cluster"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/host"
+	"github.com/quorate/quorate/internal/keepalived/running"
 	"github.com/quorate/quorate/internal/lan/lanwatch"
 	"github.com/quorate/quorate/internal/metrics"
 	"github.com/quorate/quorate/internal/nodestatus"
@@ -26,7 +27,8 @@ import (
 // change the host or send on the LAN, the HTTP server, and configuration reloads.
 type liveNode struct {
 	*node
-	reloader *reloader
+	reloader   *reloader
+	keepalived keepalivedFinder
 
 	// The fields below are zero until they are opened.
 	unlock        func() // releases the fence lock
@@ -39,7 +41,7 @@ type liveNode struct {
 
 // newLiveNode returns a liveNode. See reloader for compareDocument.
 func newLiveNode(opt Options, compareDocument func(*config.Config) []string) *liveNode {
-	n := &liveNode{node: newNode(opt)}
+	n := &liveNode{node: newNode(opt), keepalived: keepalivedFinder{scan: running.Addresses}}
 	n.reloader = &reloader{node: n, compareDocument: compareDocument, active: *opt.Config}
 	return n
 }

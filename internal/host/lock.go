@@ -37,6 +37,14 @@ func LockFence(cluster string) (unlock func(), err error) {
 	return func() { _ = l.Close() }, nil
 }
 
+// IsFenceLocked reports whether a daemon or a guard process of the cluster is known to run in this
+// network namespace. It needs no privileges, and does not touch the lock.
+func IsFenceLocked(cluster string) bool {
+	tag := FenceTag(cluster)
+	daemons, _ := scanSockets(tag)
+	return daemons.alive[tag]
+}
+
 // ErrFenceLocked means that another process holds the lock on this cluster's fence.
 var ErrFenceLocked = errors.New("another quorate process")
 

@@ -146,7 +146,7 @@ func (o *OtherClusters) discover() (others []fence.OtherFence, daemons liveDaemo
 		if err != nil || len(others) == 0 {
 			return err
 		}
-		daemons, err = o.scanSockets()
+		daemons, err = scanSockets(o.tag)
 		return err
 	})
 	return others, daemons, err
@@ -332,8 +332,8 @@ type liveDaemons struct {
 }
 
 // scanSockets reads the names of the abstract Unix sockets to find the running daemons, and the
-// VIPs that they have marked as configured in more than one cluster.
-func (o *OtherClusters) scanSockets() (daemons liveDaemons, err error) {
+// VIPs that those with another tag than ownTag have marked as configured in more than one cluster.
+func scanSockets(ownTag string) (daemons liveDaemons, err error) {
 	daemons = liveDaemons{map[string]bool{}, map[netip.Addr]bool{}}
 	f, err := os.Open("/proc/thread-self/net/unix")
 	if err != nil {
@@ -349,7 +349,7 @@ func (o *OtherClusters) scanSockets() (daemons liveDaemons, err error) {
 		}
 		if rest, ok := strings.CutPrefix(name, vipMarkerPrefix); ok {
 			tag, text, _ := strings.Cut(rest, "-")
-			if a, err := netip.ParseAddr(text); err == nil && tag != o.tag {
+			if a, err := netip.ParseAddr(text); err == nil && tag != ownTag {
 				daemons.configured[a] = true
 			}
 		}

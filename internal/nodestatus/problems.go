@@ -73,7 +73,9 @@ func IneligibleCode(reason election.Unfit) Code { return Code(reason.String()) }
 type Problem struct {
 	Code Code `json:"code"` // Kind of the problem, such as disk-failed.
 	// The group that the problem is about; absent if it is about no single group.
-	Group   string `json:"group,omitempty"`
+	Group string `json:"group,omitempty"`
+	// With the code manual-vip, the VIP if the fence blocks it on this host.
+	Address string `json:"address,omitempty"`
 	Message string `json:"what"` // Human-readable description of the problem.
 }
 

@@ -8,6 +8,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"net/netip"
@@ -21,6 +22,7 @@ import (
 	"github.com/quorate/quorate/internal/doctor/collect"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/internal/host"
+	"github.com/quorate/quorate/internal/initsys"
 	"github.com/quorate/quorate/internal/keepalived/running"
 	"github.com/quorate/quorate/vipctl/fence"
 )
@@ -161,15 +163,29 @@ func (r *Report) excludeKeepalivedVIPs(cfg *config.Config, links []config.Link) 
 			}
 			if addr := a.Prefix.Addr(); slices.Contains(keepalivedAddrs, addr) && serves(l, addr) {
 				held = append(held, addr)
-				r.warnf(kindKeepalived, "keepalived holds %s on %s, so quorate cannot start on this host yet. "+
-					"This is expected during a migration: leave keepalived running until docs/migrate.md "+
-					"says to switch this host", a.Prefix, l.Name)
+				r.warnAboutKeepalived(cfg, a.Prefix, l.Name)
 			}
 		}
 	}
 	return config.WithoutAddresses(links, func(a config.LinkAddress) bool {
 		return slices.Contains(held, a.Prefix.Addr())
 	})
+}
+
+// warnAboutKeepalived reports a VIP that keepalived holds. That is expected before quorate runs on
+// this host, and a mistake afterwards.
+func (r *Report) warnAboutKeepalived(cfg *config.Config, vip netip.Prefix, link string) {
+	if host.IsFenceLocked(cfg.Cluster) {
+		r.addWarnings(kindByHand, &config.Error{
+			File: r.File,
+			Text: fmt.Sprintf("keepalived holds %s on %s, although quorate is running on this host", vip, link),
+			Hint: "remove the VIP from keepalived's configuration, or " + initsys.Keepalived.Disable(),
+		})
+		return
+	}
+	r.warnf(kindKeepalived, "keepalived holds %s on %s, so do not start quorate on this host yet. "+
+		"This is expected during a migration: leave keepalived running until docs/migrate.md "+
+		"says to switch this host", vip, link)
 }
 
 // checkFence records in the plan how the fence would be attached on this host. It warns if

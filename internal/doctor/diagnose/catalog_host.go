@@ -27,10 +27,12 @@ var hostCatalog = map[string]catalogEntry{
 		topic: "addresses.md",
 	},
 	"by-hand": {
-		cause:  "A VIP is also configured on a node outside quorate, manually or by the host's network configuration.",
+		cause: "A VIP is also configured on a node outside quorate, manually, by the host's network configuration " +
+			"or by keepalived.",
 		impact: "without the fence, two hosts would hold the VIP",
-		fix:    "remove the address from that host with `ip address del`, and from its network configuration",
-		topic:  "addresses.md",
+		fix: "remove the address from that host with `ip address del`, and from its network configuration. " +
+			"If keepalived adds the address, disable keepalived instead",
+		topic: "addresses.md",
 	},
 	"capabilities": {
 		cause: "The process lacks Linux capabilities that the daemon needs.",
