@@ -44,10 +44,10 @@ func Decide(in *Inputs) Decision { return new(Planner).Decide(in) }
 // A Planner is like Decide, but saves the work of fsm.Place while nothing changes. The zero value is
 // ready to use.
 type Planner struct {
-	// The last inputs for which fsm.Place proposed no moves. States are immutable, so the pointer
-	// identifies one.
+	// The last arguments and result of fsm.Place. States are immutable, so the pointer identifies one.
 	state *fsm.State
 	view  fsm.PlacementView
+	moves []fsm.Assign
 }
 
 // Decide returns the same result as the function Decide.
@@ -79,23 +79,20 @@ func (in *Inputs) decisionView() fsm.PlacementView {
 	return v
 }
 
+// place returns the result of fsm.Place. It retains v, which the caller must not modify.
 func (p *Planner) place(s *fsm.State, v fsm.PlacementView) []fsm.Assign {
-	if p.state == s && p.view.Equal(v) {
-		return nil
+	if p.state != s || !p.view.Equal(v) {
+		*p = Planner{state: s, view: v, moves: fsm.Place(s, v)}
 	}
-	moves := fsm.Place(s, v)
-	if len(moves) == 0 {
-		p.state = s
-		p.view = v
-	}
-	return moves
+	return slices.Clone(p.moves)
 }
 
 // withhold withholds each move for which objectionTo returns an objection.
 func (d *Decision) withhold(objectionTo func(fsm.Assign) Objection) {
 	made := d.Moves[:0]
-	for _, a := range d.Moves {
+	for i, a := range d.Moves {
 		if o := objectionTo(a); o != 0 {
+			d.Withheld = slices.Grow(d.Withheld, len(d.Moves)-i) // thousands of moves can be queued
 			d.Withheld = append(d.Withheld, Withheld{a, o})
 		} else {
 			made = append(made, a)

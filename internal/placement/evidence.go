@@ -1,6 +1,7 @@
 package placement
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/quorate/quorate/election"
@@ -12,7 +13,7 @@ import (
 // another node is better off. groups/checktrend.go describes how the nodes gather that evidence.
 
 // placeWithEvidence returns the moves that fsm.Place proposes for v, without those that lack evidence.
-// It also returns the latter, and modifies v.
+// It also returns the latter.
 //
 // Dropping a move is not enough, because other moves may depend on it: those of groups that must be
 // together or apart, and those that balance the load. Placement therefore runs again, on a view
@@ -20,8 +21,7 @@ import (
 func (p *Planner) placeWithEvidence(in *Inputs, v fsm.PlacementView) (moves []fsm.Assign, withheld []Withheld) {
 	reports := &evidence{Inputs: in, nodeViews: v.Nodes}
 	pinned := map[string]bool{}
-	for {
-		moves = p.place(in.State, v)
+	for moves = p.place(in.State, v); ; moves = fsm.Place(in.State, v) {
 		before := len(withheld)
 		for _, a := range moves {
 			if o := reports.objectionTo(a); o != 0 && !pinned[a.Group] {
@@ -32,6 +32,11 @@ func (p *Planner) placeWithEvidence(in *Inputs, v fsm.PlacementView) (moves []fs
 			return slices.DeleteFunc(moves, func(a fsm.Assign) bool {
 				return pinned[a.Group] && reports.objectionTo(a) != 0
 			}), withheld
+		}
+		if before == 0 { // the planner has retained the original
+			v.Nodes = maps.Clone(v.Nodes)
+			v.Pinned = maps.Clone(v.Pinned)
+			reports.nodeViews = v.Nodes
 		}
 		for _, w := range withheld[before:] {
 			// Waiting for the best node's result keeps the choice independent of who answers first.

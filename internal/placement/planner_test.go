@@ -7,9 +7,8 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// After fsm.Place proposed no moves, it must not be called again until the state or the view
-// changes.
-func TestNoopPlacementIsCached(t *testing.T) {
+// The planner must not reuse a result after the state or the view has changed.
+func TestPlannerNoticesChanges(t *testing.T) {
 	a, b := fsm.InstanceID{1}, fsm.InstanceID{2}
 	state := func(drained bool) *fsm.State {
 		return &fsm.State{
