@@ -1,6 +1,10 @@
 package election
 
-import "github.com/quorate/quorate/fsm"
+import (
+	"time"
+
+	"github.com/quorate/quorate/fsm"
+)
 
 // LastSeenByMajority returns the latest time at which a majority of the voters had received a
 // renewal from node id, or zero if no such time is known. It combines this node's own observations
@@ -23,4 +27,10 @@ func (fd *FailureDetector) LastSeenByMajority(now Instant, id fsm.InstanceID, vo
 		}
 		return 0, false
 	})
+}
+
+// ReportsReceiving is like Receives, but looks back for the given duration. If receiver is another node,
+// its report must still be recent.
+func (fd *FailureDetector) ReportsReceiving(now Instant, receiver, sender fsm.InstanceID, within time.Duration) bool {
+	return fd.receivesFrom(now, receiver, sender, within)
 }

@@ -25,8 +25,8 @@ func newExplainCommand() *cobra.Command {
 	return bindDaemonCommand(&cobra.Command{
 		Use:   "explain GROUP|timing",
 		Short: "Explain the placement of a VIP group, or the cluster's timeouts",
-		Long: `Explain why a VIP group is on its current node, which nodes are eligible for it, and what would
-make it move.
+		Long: `Explain why a VIP group is on its current node, which nodes are eligible for it, what would make
+it move, and what happens if its owner fails or is stopped.
 
 "quorate explain timing" lists the cluster's timeouts and how they are derived, the worst-case
 failover time, why two nodes cannot hold a VIP at the same time, and the effect of other lease

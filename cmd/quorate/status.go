@@ -57,7 +57,10 @@ another one explains appears only with --json.
 
 --wait waits for up to two minutes, or for the given duration, as in --wait 10m. It also waits
 while fewer than three nodes vote although peers and the witness name three or more, while the
-voters are changing, and while a node that auto_rejoin removed has no successor.
+voters are changing, and while a node that auto_rejoin removed has no successor. It waits while
+stopping an owner would take its VIPs down, unless priorities, roles or drains leave no standby.
+
+SUCCESSOR is the node that takes over if the owner fails. "quorate explain" gives the reasons.
 
 The columns LOCAL-STATE, LEASE, VRRP and SERVICE describe the node on which you run the command,
 not the owner. A standby therefore shows backup. SERVICE appears if a group has a before_active
@@ -99,8 +102,8 @@ func parseWaitArgument(c *cobra.Command, args []string) error {
 func requestStatus(ctx context.Context, client *api.Client, wait time.Duration) (statusReport, error) {
 	st, err := client.Status(ctx)
 	deadline := time.Now().Add(wait)
-	for err != nil || waitReason(st, wait > 0) != "" || isVerdictPending(st) {
-		if !time.Now().Before(deadline) || ctx.Err() != nil {
+	for time.Now().Before(deadline) && ctx.Err() == nil {
+		if err == nil && waitReason(st, true) == "" && !isVerdictPending(st) {
 			break
 		}
 		syncx.Sleep(ctx, time.Second)
@@ -152,10 +155,11 @@ func statusExitError(r statusReport, waiting bool) error {
 	return errReportedIf(needsQuorum && !r.Quorum)
 }
 
-// isVerdictPending reports whether the node has just started and has findings that might resolve
-// within seconds. --wait waits for the real verdict, but does not fail for the lack of one.
+// isVerdictPending reports whether the forecast or the findings are about to change, because the node has
+// just started or the cluster has just changed. --wait waits for the real verdict, but does not fail for the lack of one.
 func isVerdictPending(st nodestatus.Status) bool {
-	return slices.ContainsFunc(diagnose.Findings(st), func(f diagnose.Finding) bool { return f.ID == "starting" })
+	isStarting := func(f diagnose.Finding) bool { return f.ID == "starting" }
+	return st.IsForecastSettling() || slices.ContainsFunc(diagnose.Findings(st), isStarting)
 }
 
 // waitReason returns the condition to wait for before stopping a node, or "". With --wait, that

@@ -137,7 +137,7 @@ func renderDrillPlan(page *termui.Page, p api.TryPlan) {
 	if p.Fault == "kill" {
 		page.StyledLine(termui.Strong,
 			"REAL FAULT: the daemon on %s will be killed (SIGKILL), and %s should take over %s.",
-			p.Owner, cmp.Or(p.Next, "none"), p.Group)
+			p.Owner, cmp.Or(strings.Join(p.Successors, " or "), p.Next, "none"), p.Group)
 		page.Line("The cluster has one node fewer until the service manager or you restart the daemon.")
 	} else {
 		page.StyledLine(termui.Strong, "REAL FAULT: %s will move from %s to %s.",

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/cli/preflight"
 	"github.com/quorate/quorate/internal/doctor"
 	"github.com/quorate/quorate/internal/nodestatus"
@@ -38,7 +39,8 @@ func (d Diagnostics) runPreflight(ctx context.Context) (*doctor.Preflight, error
 }
 
 // describeStandby returns whether the node with the status st could take over each group in doc. It
-// returns nil if the node's view is not current.
+// returns nil if the node's view is not current. Only a doctor of release f0b6f2b9 reads the result; later
+// ones read the forecast.
 func describeStandby(st nodestatus.Status, doc fsm.Document) *doctor.Standby {
 	sameName := func(v nodestatus.VIPStatus, g fsm.Group) bool { return v.Name == g.Name }
 	if st.State != nodestatus.NodeRunning || st.Starting || !st.Quorum {
@@ -61,9 +63,8 @@ func describeStandby(st nodestatus.Status, doc fsm.Document) *doctor.Standby {
 }
 
 func groupReadiness(node string, v nodestatus.VIPStatus, g fsm.Group) doctor.Readiness {
-	priority, named := g.Priority[node]
 	switch {
-	case named && priority == 0:
+	case g.Excludes(node):
 		return doctor.Excluded
 	case v.Failing:
 		return doctor.Failing
@@ -73,4 +74,16 @@ func groupReadiness(node string, v nodestatus.VIPStatus, g fsm.Group) doctor.Rea
 		return doctor.OtherRole
 	}
 	return doctor.Ready
+}
+
+// withoutManyForecasts returns st without its forecasts if there are many groups, because the status could
+// otherwise exceed the size limit of a reply. The coordinating node has forecasts of its own.
+func withoutManyForecasts(st nodestatus.Status) *nodestatus.Status {
+	if len(st.VIPs) >= core.ManyGroups {
+		st.VIPs = slices.Clone(st.VIPs)
+		for i := range st.VIPs {
+			st.VIPs[i].Forecast = nil
+		}
+	}
+	return &st
 }

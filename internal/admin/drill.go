@@ -101,7 +101,7 @@ func (r *drillRun) callMember(ctx context.Context, m nodestatus.MemberStatus, q 
 
 // plan fills in the drill plan, and returns the safety checks that failed.
 func (r *drillRun) plan(ctx context.Context, req api.TryRequest) (objections []string, err error) {
-	if r.st, err = r.Agent.Status(ctx); err != nil {
+	if r.st, err = r.Status(ctx); err != nil {
 		return nil, err
 	}
 	v := api.FindGroup(r.st, req.Group)
@@ -149,15 +149,32 @@ func (r *drillRun) plan(ctx context.Context, req api.TryRequest) (objections []s
 		r.report.Groups = append(r.report.Groups, e.Together...)
 	}
 	objections = append(healthObjections(r.st, v, req.Kill), checkDuration(r.report.TryPlan)...)
+	objections = append(objections, r.chooseNext(e, v, req)...)
+	return append(objections, r.selectProbes(ctx)...), nil
+}
+
+// chooseNext sets the node that takes over in the drill, and returns the objections to that takeover.
+func (r *drillRun) chooseNext(e fsm.Explanation, v nodestatus.VIPStatus, req api.TryRequest) (objections []string) {
 	next, reason := nextOwner(e, v.Owner, req.To)
 	r.report.Next = next
 	if reason != "" {
 		objections = append(objections, reason)
 	}
-	if req.Kill {
-		objections = append(objections, r.checkOtherGroups(ctx, req.Group, v.Owner)...)
+	if v.Forecast == nil {
+		return objections
 	}
-	return append(objections, r.selectProbes(ctx)...), nil
+	outcome := v.Forecast.IfFails
+	switch {
+	case req.Kill && len(outcome.Successors) > 0:
+		r.report.Next = outcome.Successors[0]
+		r.report.Successors = outcome.Successors
+	case outcome.Code == nodestatus.CodeAddressTaken, outcome.Code == nodestatus.CodeHeldElsewhere:
+		objections = append(objections, v.Name+" would stay down: "+outcome.Reason)
+	}
+	if req.Kill {
+		objections = append(objections, killObjections(r.st, v)...)
+	}
+	return objections
 }
 
 // checkDuration returns an objection if the observation could end before the failover does. After a
@@ -173,7 +190,7 @@ func checkDuration(p api.TryPlan) []string {
 
 // healthObjections returns the reasons why the current state of the cluster makes a drill unsafe.
 func healthObjections(st nodestatus.Status, v nodestatus.VIPStatus, kill bool) (out []string) {
-	members := slices.Clone(st.Members)
+	members := st.AllVoters()
 	without := ""
 	for i := range members {
 		if kill && members[i].Name == v.Owner {
@@ -222,18 +239,18 @@ func nextOwner(e fsm.Explanation, owner, to string) (next, reason string) {
 	return to, reason + humanize.Prefixed(": ", strings.Join(rejected, "; "))
 }
 
-// checkOtherGroups returns an objection for each other group on owner that no node could take over
-// if owner were killed.
-func (r *drillRun) checkOtherGroups(ctx context.Context, group, owner string) (out []string) {
-	for _, name := range r.report.Groups {
-		if name == group {
+// killObjections returns an objection for each other group on the owner of drilled that would go down, or
+// move to a failing node, if that owner were killed. A drill may test what the forecast cannot tell, and
+// whether a host setting really blocks clients. healthObjections covers the loss of the quorum.
+func killObjections(st nodestatus.Status, drilled nodestatus.VIPStatus) (out []string) {
+	for _, v := range st.VIPs {
+		if v.Owner != drilled.Owner || v.Name == drilled.Name || v.Forecast == nil {
 			continue
 		}
-		e, err := r.Agent.Explain(ctx, name)
-		if err != nil {
-			out = append(out, err.Error())
-		} else if _, reason := nextOwner(e, owner, ""); reason != "" {
-			out = append(out, fmt.Sprintf("%s is also on %s: %s", name, owner, reason))
+		switch o := v.Forecast.IfFails; {
+		case o.Code == nodestatus.CodeQuorumLost, o.Code == nodestatus.CodeHostSetting:
+		case o.Result == nodestatus.ResultDown, o.Result == nodestatus.ResultUnhealthy:
+			out = append(out, fmt.Sprintf("%s is also on %s, and if that node fails, %s", v.Name, v.Owner, o.Describe()))
 		}
 	}
 	return out

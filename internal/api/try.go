@@ -71,6 +71,8 @@ type TryPlan struct {
 	Address string `json:"address"` // the VIP that is probed
 	Owner   string `json:"owner"`   // the owner before the fault
 	Next    string `json:"next"`    // the node that is expected to take over
+	// with a kill, the nodes of which one takes over according to the forecast; next is the first
+	Successors []string `json:"successors,omitempty"`
 	// All groups that the owner loses through the fault.
 	Groups []string `json:"groups"`
 	Probes []string `json:"probes"` // the nodes that probe the VIP

@@ -34,12 +34,13 @@ func (n *node) backend() apiBackend {
 
 // status returns the agent's status, extended with information from the other components.
 func (n *node) status(ctx context.Context) (nodestatus.Status, error) {
-	s, err := n.agent.Status(ctx)
+	s, err := n.agent.StatusWithForecast(ctx, func(s *nodestatus.Status) {
+		s.Cluster = cmp.Or(s.Cluster, n.cfg.Cluster)
+		n.describe(s)
+	})
 	if err != nil {
 		return s, err
 	}
-	s.Cluster = cmp.Or(s.Cluster, n.cfg.Cluster)
-	n.describe(&s)
 	s.AppendProblems(diagnose.DerivedProblems(s)...)
 	return s, nil
 }

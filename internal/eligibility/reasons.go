@@ -34,6 +34,9 @@ type Reason struct {
 	Lasting bool
 	// FailsCheck means that the reason comes from a health check, a tracked interface or a hook.
 	FailsCheck bool
+	// Relative means that the node finds the reason by comparing itself with other nodes. If too few of them
+	// are left, it reports no more than a lack of LAN.
+	Relative bool
 	// HidesRole means that a node below format version 8 reports this reason instead of its role.
 	HidesRole bool
 
@@ -92,7 +95,7 @@ var reported = named(map[election.Unfit]*Reason{
 		predicate: isIneligible,
 		detail:    "interface {interface} is down or has no carrier",
 		summary:   "the interface is down or has no carrier"},
-	election.UnfitCutOff: {Effect: Excluded,
+	election.UnfitCutOff: {Effect: Excluded, Relative: true,
 		predicate: isIneligible,
 		detail:    "the node reaches no majority of the voters through interface {interface}, although another node does",
 		summary:   "the node reaches no majority on the network of the VIPs, and another node does"},

@@ -110,9 +110,10 @@ func (o Obstacle) Detail() string {
 	return Describe(o.Unfit, o.Group)
 }
 
-// String returns the obstacle as a sentence.
+// String returns the obstacle as a sentence. It does not name the group, so that equal obstacles of many
+// groups can be merged.
 func (o Obstacle) String() string {
-	return o.Node + " " + o.Predicate(o.Group.Name) + humanize.Prefixed(": ", o.Detail())
+	return o.Node + " " + o.Predicate("the group") + humanize.Prefixed(": ", o.Detail())
 }
 
 // Remedy returns what an operator can do to remove the obstacle at once, or "".

@@ -32,4 +32,8 @@ type ReportedFinding struct {
 	Epoch uint64 `json:"epoch,omitempty"`
 	// The reporting node served the first affected group when the finding was made.
 	Open bool `json:"open,omitempty"`
+	// The first few of the VIPs that a host setting makes unreachable on the reporting node.
+	Addresses []string `json:"addresses,omitempty"`
+	// The setting makes further VIPs unreachable.
+	MoreAddresses bool `json:"more_addresses,omitempty"`
 }

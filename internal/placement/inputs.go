@@ -63,6 +63,9 @@ type Node struct {
 	// Heard means that the node's renewals reach the deciding node, and Recent that the last complete
 	// one is less than a lease old.
 	Heard, Recent bool
+	// SeenElsewhere means that the node reaches some voter, but not the node that collected the inputs.
+	// RecentlyCut means that it has just lost contact with a voter. Only forecasts read these two.
+	SeenElsewhere, RecentlyCut bool
 	// ConfirmedContact means that the node has answered a renewal that the leader sent after it had become
 	// ineligible for one of its groups.
 	ConfirmedContact bool

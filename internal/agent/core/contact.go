@@ -42,6 +42,19 @@ func (s *NodeState) AreCut(now election.Instant, a, b fsm.InstanceID) bool {
 	return isKnown && !(fd.Receives(now, a, b) && fd.Receives(now, b, a))
 }
 
+// CutVoters returns the voters from which a node is cut, if this node receives from both.
+func (s *NodeState) CutVoters(now election.Instant, id fsm.InstanceID) (cut []fsm.InstanceID) {
+	if s.Detector.Unreachable(now, id) {
+		return nil
+	}
+	for _, voter := range s.VoterLog.Last.Voters {
+		if !s.Detector.Unreachable(now, voter) && s.AreCut(now, id, voter) {
+			cut = append(cut, voter)
+		}
+	}
+	return cut
+}
+
 // HasContactWithin reports whether a peer's last report is younger than maxAge, and shows that the peer had
 // received from this node within that time. It can notice a fault sooner than the failure detector.
 func (s *NodeState) HasContactWithin(id fsm.InstanceID, maxAge time.Duration) bool {

@@ -33,9 +33,11 @@ func WriteStatus(p *termui.Page, st nodestatus.Status, findings []diagnose.Findi
 		p.WriteString("\n")
 		p.AddTable(nodeStatusRows(st))
 	}
-	if advice := diagnose.DescribeLeaseAdvice(st); advice != "" {
-		p.WriteString("\n")
-		p.HangingLine("      ", "note: %s", advice)
+	for i, note := range diagnose.Notes(st) {
+		if i == 0 {
+			p.WriteString("\n")
+		}
+		p.HangingLine("      ", "note: %s", note)
 	}
 	findings = diagnose.RootCauses(findings)
 	if len(findings) < 2 {
@@ -82,10 +84,31 @@ func groupStatusRows(st nodestatus.Status) termui.Table {
 	if slices.ContainsFunc(st.VIPs, func(v nodestatus.VIPStatus) bool { return v.BeforeActive }) {
 		addGroupColumn(rows, st, "SERVICE", describeService)
 	}
+	if slices.ContainsFunc(st.VIPs, func(v nodestatus.VIPStatus) bool { return v.Forecast != nil }) {
+		addGroupColumn(rows, st, "SUCCESSOR", func(v nodestatus.VIPStatus) string { return describeSuccessor(&st, &v) })
+	}
 	if st.Shadow {
 		addGroupColumn(rows, st, "ACTUAL", func(v nodestatus.VIPStatus) string { return cmp.Or(v.ActualHolder, "nobody") })
 	}
 	return rows
+}
+
+// describeSuccessor returns the short form of what happens to a group if its owner fails.
+func describeSuccessor(st *nodestatus.Status, v *nodestatus.VIPStatus) string {
+	if v.Forecast == nil || st.IsDown(v) {
+		return "-"
+	}
+	switch o := &v.Forecast.IfFails; {
+	case o.Result == nodestatus.ResultHealthy:
+		return o.JoinSuccessors()
+	case o.Result == nodestatus.ResultUnhealthy:
+		return o.JoinSuccessors() + ", UNHEALTHY"
+	case o.Code == nodestatus.CodeOtherRole:
+		return "follows the role"
+	case o.Result == nodestatus.ResultDown:
+		return "none"
+	}
+	return "unknown"
 }
 
 // describeService returns the state of a group's service on this node, and the hook that is running.

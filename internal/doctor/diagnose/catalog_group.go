@@ -43,8 +43,9 @@ var groupCatalog = map[string]catalogEntry{
 		topic:  "vrrp.md",
 	},
 	"standby": {
-		cause: "Every node other than the owner is drained, unreachable, ineligible, a witness, or has priority " +
-			"0 for the group.",
+		cause: "Every node other than the owner is drained, stopping, unreachable, ineligible, a witness, or has " +
+			"priority 0 for the group. Or another host uses an address that was added to the group. `quorate doctor` " +
+			"also reports a successor that is unhealthy.",
 		impact: "if the owner fails, no node can take over the group",
 		advice: "undrain or start another node, or give it a priority above 0 in vips.GROUP.priority",
 		topic:  "priorities.md",

@@ -8,6 +8,7 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/internal/doctor"
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
@@ -131,7 +132,8 @@ func (f *Finding) urgency() int {
 }
 
 // linkCauses sets CausedBy in the findings. severity maps a grade to the scale that the reader sees.
-// A finding never explains a more severe one, so the root causes always justify the verdict.
+// A finding never explains a more severe one, so the root causes always justify the verdict. A cause
+// hides its effects, and so takes over their remedy.
 func linkCauses[S cmp.Ordered](all []Finding, severity func(Grade) S) {
 	byCode := map[nodestatus.Code][]*Finding{}
 	for i := range all {
@@ -153,8 +155,14 @@ func linkCauses[S cmp.Ordered](all []Finding, severity func(Grade) S) {
 				if explains && !slices.Contains(effect.CausedBy, cause.Code) {
 					effect.CausedBy = append(effect.CausedBy, cause.Code)
 					effect.Advice = cause.Advice // its own advice assumes that the cause is unknown
+					cause.remedy = cmp.Or(cause.remedy, effect.remedy)
 				}
 			}
+		}
+	}
+	for i := range all {
+		if f := &all[i]; f.remedy != "" {
+			f.Advice = f.remedy + humanize.Prefixed(". Then ", cmp.Or(f.Advice, catalog[f.ID].advice))
 		}
 	}
 }

@@ -70,6 +70,10 @@ type Finding struct {
 	// inferred marks a finding about another node's groups that lacks the details which only the owner
 	// has. The owner's own report replaces it.
 	inferred bool
+	// blocked lists the VIPs that a host setting makes unreachable.
+	blocked []string
+	// remedy says how to end an outage at once. linkCauses puts it before the advice.
+	remedy string
 }
 
 // The codes of the conditions that share an ID. The findings "problem" and "group" also take the codes
@@ -89,6 +93,8 @@ const (
 
 	codeOwnerFailing nodestatus.Code = "owner-failing" // check
 	codeOwnerLowered nodestatus.Code = "owner-lowered" // check: a weighted one fails on the owner
+
+	codeStandbyLowered nodestatus.Code = "standby-lowered" // check: a weighted one fails on a standby
 
 	codeDaemonStopping nodestatus.Code = "daemon-stopping" // daemon
 

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
 )
@@ -61,6 +60,7 @@ func groupFindings(s nodestatus.Status, v nodestatus.VIPStatus) []Finding {
 		out = append(out, unknownStateFinding(s))
 	case s.IsDown(&v) && !v.Moving:
 		f := downFinding(s, &v)
+		f.remedy = humanize.Prefixed("to bring "+v.Name+" up now, ", v.Remedy)
 		covered = covered || f.Code == codeOwnerNotServing && f.Node == s.Node
 		out = append(out, f)
 	}
@@ -72,24 +72,7 @@ func groupFindings(s nodestatus.Status, v nodestatus.VIPStatus) []Finding {
 	if lacksStandby(s, v) {
 		out = append(out, noStandbyFinding(s, &v))
 	}
-	return out
-}
-
-// noStandbyFinding reports that no other node could take over the group.
-func noStandbyFinding(s nodestatus.Status, v *nodestatus.VIPStatus) Finding {
-	message := fmt.Sprintf("no standby: no other node can take over if %s fails: %s", v.Owner, noStandbyReasons)
-	f := newFinding("standby", Broken, message, explainAdvice(v))
-	for _, m := range s.Members {
-		switch {
-		case m.Name == v.Owner || m.Role == fsm.Witness.String():
-		case m.Drained:
-			f.peers = nil // no other finding tells the operator to undrain the node
-			return f
-		default:
-			f.peers = append(f.peers, m.Name)
-		}
-	}
-	return f
+	return append(out, loweredStandbyFindings(s, &v)...)
 }
 
 // addressTakenFinding reports that another host uses a VIP, which keeps this node from holding it.

@@ -34,7 +34,9 @@ func byCondition(f Finding) mergeKey {
 // its own finding.
 func byCause(f Finding) mergeKey {
 	k := byCondition(f)
-	k.message = f.Message
+	if f.ID != "standby" && f.Code != codeStandbyLowered { // these are about nodes rather than groups
+		k.message = f.Message
+	}
 	return k
 }
 

@@ -32,11 +32,8 @@ func TestPassNeedsEvidence(t *testing.T) {
 	}{
 		"older version": {func(f *doctor.Facts) {
 			f.Preflight = nil
-			f.Standby = nil
 			f.Host.Memory = nil
 		}, "config memory-lock standby"},
-		"other revision":       {func(f *doctor.Facts) { f.Standby.Revision++ }, "standby"},
-		"no such group":        {func(f *doctor.Facts) { f.Standby.Groups = nil }, "standby"},
 		"paths not measured":   {func(f *doctor.Facts) { f.Paths = nil }, "clock-rate clock-wall mtu rtt tcp udp"},
 		"imprecise clock rate": {func(f *doctor.Facts) { f.Paths[1].RateErrPPM = 20000 }, "clock-rate"},
 		"no neighbour entries": {func(f *doctor.Facts) { f.NeighborUpdates = nil }, "garp na"},
@@ -75,6 +72,7 @@ func TestRemainingPasses(t *testing.T) {
 		"a node is down": {func(in *doctor.ProbeResult) {
 			in.Answers[2].Facts = nil
 			in.Status.Members[2].Alive = false
+			in.Status.VIPs[0].Forecast.IfFails = nodestatus.Outcome{Result: nodestatus.ResultDown}
 		}, "group quorum"},
 		"one node without VRRP": {func(in *doctor.ProbeResult) { single(in) },
 			"config duplicate-address group memory-lock quorum"},
@@ -114,20 +112,21 @@ func TestEveryCheckCanPass(t *testing.T) {
 	}
 }
 
-func TestStandbyReadiness(t *testing.T) {
+func TestStandbyFollowsForecast(t *testing.T) {
+	n2 := []string{"n2"}
 	for name, tc := range map[string]struct {
-		n2, n3 doctor.Readiness
-		want   doctor.Severity // zero for no finding
+		outcome nodestatus.Outcome
+		want    doctor.Severity // zero for no finding
 	}{
-		"one fails":              {doctor.Failing, doctor.Ready, doctor.OK},
-		"both fail":              {doctor.Failing, doctor.Failing, doctor.Broken},
-		"the only standby fails": {doctor.Failing, doctor.Excluded, doctor.Broken},
-		"in doubt":               {doctor.Failing, doctor.Impaired, 0},
-		"replicas":               {doctor.OtherRole, doctor.OtherRole, doctor.OK},
+		"healthy":     {nodestatus.Outcome{Result: nodestatus.ResultHealthy, Successors: n2}, doctor.OK},
+		"unhealthy":   {nodestatus.Outcome{Result: nodestatus.ResultUnhealthy, Successors: n2}, doctor.Broken},
+		"unknown":     {nodestatus.Outcome{Result: nodestatus.ResultUnknown, Code: nodestatus.CodeSettling}, 0},
+		"quorum lost": {nodestatus.Outcome{Result: nodestatus.ResultDown, Code: nodestatus.CodeQuorumLost}, 0},
+		"replicas": {nodestatus.Outcome{Result: nodestatus.ResultDown, Code: nodestatus.CodeOtherRole, Successors: n2},
+			doctor.OK},
 	} {
 		in := healthyProbeResult()
-		in.Answers[1].Facts.Standby.Groups[0] = tc.n2
-		in.Answers[2].Facts.Standby.Groups[0] = tc.n3
+		in.Status.VIPs[0].Forecast.IfFails = tc.outcome
 		got, _ := slicesx.Find(Examine(in).Findings, func(f doctor.Finding) bool { return f.ID == "standby" })
 		if got.Severity != tc.want {
 			t.Errorf("%s: the standby finding = %+v, want severity %s", name, got, tc.want)

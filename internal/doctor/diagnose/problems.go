@@ -1,14 +1,12 @@
 package diagnose
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
 )
-
-// noStandbyReasons lists why a node may be unable to take over a group.
-const noStandbyReasons = "every other node is drained, unreachable, ineligible, a witness, or has priority 0"
 
 // DerivedProblems returns the problems that repeat other fields of the status: one for each host
 // setting that blocks clients, one for a file with unapplied edits, and one for all groups without a
@@ -24,14 +22,16 @@ func DerivedProblems(s nodestatus.Status) (problems []nodestatus.Problem) {
 		add(nodestatus.CodeNotApplied, DescribeUnappliedFile(s.UnappliedFile))
 	}
 	var groups []string
+	var reason string
 	for _, v := range s.VIPs {
 		if lacksStandby(s, v) {
 			groups = append(groups, v.Name)
+			reason = cmp.Or(reason, describeNoStandby(&v))
 		}
 	}
 	if len(groups) > 0 {
 		add(nodestatus.CodeNoStandby,
-			"no other node can take over "+humanize.JoinTruncated(groups)+" if the owner fails: "+noStandbyReasons)
+			"no other node can take over "+humanize.JoinTruncated(groups)+" if the owner fails: "+reason)
 	}
 	return problems
 }
@@ -54,7 +54,3 @@ func problemFinding(node string, p nodestatus.Problem) Finding {
 	}
 	return f
 }
-
-// lacksStandby reports whether no other node could take over the group. A node without quorum
-// cannot tell, because the nodes that it cannot reach may be healthy.
-func lacksStandby(s nodestatus.Status, v nodestatus.VIPStatus) bool { return v.NoStandby && s.Quorum }

@@ -1,6 +1,7 @@
 package diagnose
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -8,9 +9,14 @@ import (
 	"github.com/quorate/quorate/internal/util/humanize"
 )
 
-// StopWarning returns a warning if stopping the named node would cost the cluster its quorum, and
-// "" otherwise.
+// StopWarning returns a warning if stopping the named node would cost the cluster its quorum or take a
+// served group down, and "" otherwise.
 func StopWarning(s nodestatus.Status, node string) string {
+	isOwned := func(v *nodestatus.VIPStatus) bool { return v.Owner == node }
+	return cmp.Or(quorumWarning(s, node), outageIfStopped(s, isOwned))
+}
+
+func quorumWarning(s nodestatus.Status, node string) string {
 	members := s.AllVoters()
 	i := slices.IndexFunc(members, func(m nodestatus.MemberStatus) bool { return m.Name == node })
 	if i < 0 || !members[i].Alive {
@@ -22,7 +28,7 @@ func StopWarning(s nodestatus.Status, node string) string {
 	}
 	var missing []string
 	for _, m := range members {
-		if m.Name != node && (!isWorkingVoter(m) || m.Lagging) {
+		if m.Name != node && (!IsWorkingVoter(m) || m.Lagging) {
 			missing = append(missing, m.Name)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/quorate/quorate/internal/cluster"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/doctor/drill"
+	"github.com/quorate/quorate/internal/nodestatus"
 	linux "github.com/quorate/quorate/vipctl/kernel"
 )
 
@@ -65,6 +66,9 @@ func formWithDrills(t *testing.T, seed uint64) (*testCluster, map[*host]*admin.D
 	for h, d := range drills {
 		d.Member = h.proc.member
 		d.Agent = h.proc.member.Agent()
+		d.Status = func(ctx context.Context) (nodestatus.Status, error) {
+			return d.Agent.StatusWithForecast(ctx, d.Member.Describe)
+		}
 	}
 	return c, drills
 }

@@ -90,9 +90,8 @@ func TestPeerIneligibilityWarnings(t *testing.T) {
 			Health: election.Health{VoterReady: true},
 			Groups: []election.GroupState{{Group: "web", Phase: election.PhaseIdle, Since: time.Minute, Unfit: reason}},
 		})
-		if got := hasFinding(s, "unfit"); got != want || s.VIP().NoStandby {
-			t.Errorf("a peer reports %s: \"unfit\" finding present = %t, want %t; NoStandby = %t, want false",
-				reason, got, want, s.VIP().NoStandby)
+		if got := hasFinding(s, "unfit"); got != want {
+			t.Errorf("a peer reports %s: \"unfit\" finding present = %t, want %t", reason, got, want)
 		}
 		_, err := s.Core.Controller.Move("web", "n2")
 		if wantMove := reason == election.UnfitBackoff ||

@@ -18,7 +18,7 @@ import (
 //
 // A shared outage that spans the first and the third also spans the second. With a fall of 2 or
 // more, the owner needs the third observation anyway, so the comparison takes no extra time. The
-// leader only combines the latest reports (leader/evidence.go), so a new leader needs no history.
+// leader only combines the latest reports (placement/evidence.go), so a new leader needs no history.
 
 // checkTrendLevel is the format version from which nodes report an election.CheckTrend.
 const checkTrendLevel = 8

@@ -24,9 +24,8 @@ func (m *Monitor) trackUnmonitored(p *port) {
 }
 
 func (m *Monitor) hasStandby(group string) bool {
-	return m.shared.AnyOtherNode(func(n fsm.Node) bool {
-		return n.Role == fsm.Member && m.shared.ReceivesFrom(n.ID) && m.shared.Peer(n.ID).Groups[group].Unfit == 0
-	})
+	g := m.shared.Group(group)
+	return g != nil && m.shared.AnyOtherNode(func(n fsm.Node) bool { return m.shared.CanTakeOver(*g, n) })
 }
 
 // chooseSampleGroups sets the sampleGroup of each port.

@@ -83,7 +83,7 @@ func TestRefusedMoves(t *testing.T) {
 			c.Apply(fsm.Command{Enrol: &fsm.Enrol{Node: c.Nodes[1]}})
 		},
 		"is on n2 already":             func(c *coretest.Cluster) { c.Assign(1) },
-		"has priority 0 for web": func(c *coretest.Cluster) { c.SetPriorities(map[string]uint8{"n2": 0}) },
+		"has priority 0 for the group": func(c *coretest.Cluster) { c.SetPriorities(map[string]uint8{"n2": 0}) },
 		"web: check-failed":            func(c *coretest.Cluster) { c.ReportIneligible(1, election.UnfitCheckFailed) },
 		"web: kernel-refused": func(c *coretest.Cluster) {
 			c.ReportIneligible(1, election.UnfitKernelRefused)

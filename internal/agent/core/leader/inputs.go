@@ -34,30 +34,6 @@ func (c *Controller) Inputs() *placement.Inputs {
 	return in
 }
 
-// Observe returns the inputs of the leader's decision as far as this node knows them, with the details
-// that an operator needs.
-func (c *Controller) Observe() *placement.Inputs {
-	in := c.Inputs()
-	in.Uninformed = !c.shared.CanDetectFailures(c.shared.Now)
-	ownReports := in.Nodes[in.Self].Reports
-	for group, r := range ownReports {
-		if r.Unfit != 0 {
-			r.Cause = c.Local.IneligibleReason(group)
-			ownReports[group] = r
-		}
-	}
-	if c.shared.Leader.Self || in.Leader.IsZero() {
-		return in
-	}
-	in.Self = in.Leader
-	for id, n := range in.Nodes {
-		n.LacksContact = c.shared.AreCut(c.shared.Now, in.Leader, id)
-		n.ConfirmedContact = true
-		in.Nodes[id] = n
-	}
-	return in
-}
-
 func (c *Controller) describeNode(id fsm.InstanceID) placement.Node {
 	s := c.shared
 	n := placement.Node{
@@ -123,10 +99,13 @@ func (c *Controller) addReport(n *placement.Node, s election.GroupState) {
 // addOpenings adds what is known about the groups' current and recent owners.
 func (c *Controller) addOpenings(in *placement.Inputs) {
 	extra := &openAllowance{controller: c}
+	shortestTimeout := min(c.shared.Lease, maxUnableWait) // see isOverdue
 	for name, o := range c.openings {
 		c.addFailures(in, name, o)
 		a := c.shared.State.Assignments[name]
-		if _, known := in.Nodes[a.Owner]; known && a.Epoch == o.epoch && c.isOverdue(name, a.Owner, o, extra) {
+		owner, known := in.Nodes[a.Owner]
+		isFresh := owner.Heard && c.shared.Since(o.since) <= shortestTimeout // true for nearly all groups
+		if known && !isFresh && a.Epoch == o.epoch && c.isOverdue(name, a.Owner, o, extra) {
 			mapsx.Set(&in.Overdue, name, true)
 		}
 		if c.isStartingUndisturbed(name, o) {

@@ -31,6 +31,9 @@ func (c *Controller) Move(group, node string) (none fsm.Command, _ error) {
 		}
 		return none, transientError{refusalOf(o)}
 	}
+	if reason := in.WhyStaysDown(group, n.ID); reason != "" {
+		return none, transientError{fmt.Errorf("the VIPs would stay down on %s: %s", node, reason)}
+	}
 	return fsm.Command{Assign: &fsm.Assign{Group: group, Owner: n.ID, Seen: a.Epoch, Reason: fsm.ReasonMove}}, nil
 }
 

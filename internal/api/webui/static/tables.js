@@ -73,13 +73,23 @@ function hookProblems(status, v) {
   ].filter(Boolean);
 }
 
+// forecast says what happens to a served group if its owner fails.
+function forecast(v) {
+  if (!v.forecast || !v.open) return '';
+  const { result, successors = [], reason } = v.forecast.if_fails;
+  const takesOver = `${successors.join(' or ')} takes over`;
+  const outcome = { healthy: takesOver, unhealthy: `${takesOver}, but ${reason}`, down: `the VIPs go down: ${reason}` }[result];
+  const lowered = v.forecast.lowered_on ? ` A weighted health check or interface fails on ${v.forecast.lowered_on.join(', ')}.` : '';
+  return `If ${v.owner} fails, ${outcome ?? `the outcome is unknown: ${reason}`}.${lowered}`;
+}
+
 export function groups(status, leases, find) {
   const colour = colours(status), alone = status.election === 'vrrp';
   const wanted = status.vips.filter((v) => [v.name, v.owner, ...v.addresses].some((t) => t.toLowerCase().includes(find)));
   const bad = (v) => !condition(v) && problems(status, v).length === 0 && !v.without_proof ? 1 : 0;
   wanted.sort((a, b) => bad(a) - bad(b) || (a.name < b.name ? -1 : 1));
   $('find').hidden = status.vips.length < 8;
-  const shown = (v) => [v.addresses, v.owner, v.state, condition(v), problems(status, v), v.without_proof, since(v), colour(v.owner)];
+  const shown = (v) => [v.addresses, v.owner, v.state, condition(v), problems(status, v), v.without_proof, since(v), forecast(v), colour(v.owner)];
   const label = (c) => c && h('b', { class: c.style }, ` ${c.label}`);
   sync($('groups'), wanted, (v) => v.name, shown, (v) => h('li', { class: `group ${condition(v)?.row ?? ''}` },
     h('b', {}, v.name),
@@ -88,6 +98,7 @@ export function groups(status, leases, find) {
       : h('span', {}, v.owner ? chip(v.owner, colour) : 'nobody', label(condition(v))),
     alone ? '' : h('span', { class: 'lease' }, h('i', { 'aria-hidden': 'true' }, h('i', { class: colour(v.owner) })), h('span', {})),
     since(v) && h('span', { class: 'soft since' }, since(v)),
+    forecast(v) && h('p', { class: 'soft forecast' }, ...prose(forecast(v))),
     v.without_proof ? h('p', { class: 'bad' }, `Held on ${status.node} without quorum: another node may hold it too.`) : '',
     ...problems(status, v).map((text) => h('p', { class: 'bad' }, ...prose(text)))));
   margins(leases, status.lease_ms);

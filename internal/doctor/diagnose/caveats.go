@@ -1,0 +1,53 @@
+package diagnose
+
+import (
+	"slices"
+
+	"github.com/quorate/quorate/internal/nodestatus"
+)
+
+// Caveats are conditions that affect a failover although lease renewals do not carry them. A node knows
+// its own from its status, and those of its peers from their reported findings.
+type Caveats struct {
+	Lossy    bool // the node measures packet loss to or from another node
+	Settings []HostSetting
+	// TakenAddress means that another host uses a VIP of a group that the node owns.
+	TakenAddress bool
+}
+
+// A HostSetting is a setting that would keep clients from reaching some VIPs on a node.
+type HostSetting struct {
+	ID string // of the finding
+	// Addresses lists the affected VIPs. It is empty if they are unknown.
+	Addresses []string
+	// IsTruncated means that Addresses is incomplete, so that any VIP may be affected.
+	IsTruncated bool
+}
+
+// settingIDs lists the IDs that a nodestatus.SettingStatus can have.
+var settingIDs = []string{
+	"arp-ignore", "infiniband", "ipv6-disabled", "return-path", "rp-filter", SourceNATID, "wrong-interface",
+}
+
+// CaveatsOf returns the caveats of the member m.
+func CaveatsOf(s *nodestatus.Status, m nodestatus.MemberStatus) (c Caveats) {
+	if m.Name == s.Node {
+		c.Lossy = slices.ContainsFunc(linkFindings(*s), func(f Finding) bool { return f.ID == "packet-loss" })
+		c.TakenAddress = slices.ContainsFunc(s.VIPs, func(v nodestatus.VIPStatus) bool { return v.Conflict != nil })
+		for _, setting := range s.Settings {
+			c.Settings = append(c.Settings, HostSetting{ID: setting.ID, Addresses: setting.Addresses})
+		}
+		return c
+	}
+	for _, r := range m.Findings {
+		switch {
+		case r.ID == "packet-loss":
+			c.Lossy = true
+		case r.ID == "duplicate-address":
+			c.TakenAddress = true
+		case slices.Contains(settingIDs, r.ID):
+			c.Settings = append(c.Settings, HostSetting{r.ID, r.Addresses, r.MoreAddresses})
+		}
+	}
+	return c
+}

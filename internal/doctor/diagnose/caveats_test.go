@@ -1,0 +1,23 @@
+package diagnose
+
+import (
+	"os"
+	"regexp"
+	"slices"
+	"testing"
+
+	"github.com/quorate/quorate/tests/testutil/must"
+)
+
+// TestSettingIDs checks that the forecast recognizes every host setting that a peer can report.
+func TestSettingIDs(t *testing.T) {
+	source := must.Get(os.ReadFile("probe_host.go"))(t)
+	want := []string{SourceNATID}
+	for _, call := range regexp.MustCompile(`addBlockingSetting\("([a-z0-9-]+)"`).FindAllSubmatch(source, -1) {
+		want = append(want, string(call[1]))
+	}
+	slices.Sort(want)
+	if want = slices.Compact(want); !slices.Equal(settingIDs, want) {
+		t.Errorf("settingIDs = %q, want %q", settingIDs, want)
+	}
+}

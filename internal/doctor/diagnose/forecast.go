@@ -1,0 +1,183 @@
+package diagnose
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/util/humanize"
+)
+
+// This file turns the forecast in a status into findings and advice. A daemon of an earlier release
+// provides only VIPStatus.NoStandby.
+
+// lacksStandby reports whether no other node could take over the group. A node without quorum
+// cannot tell, because the nodes that it cannot reach may be healthy.
+func lacksStandby(s nodestatus.Status, v nodestatus.VIPStatus) bool { return v.NoStandby && s.Quorum }
+
+// describeNoStandby says why a group for which lacksStandby is true goes down with its owner.
+func describeNoStandby(v *nodestatus.VIPStatus) string {
+	if v.Forecast == nil {
+		return "every other node is drained, unreachable, ineligible, a witness, or has priority 0"
+	}
+	return v.Forecast.IfFails.Reason
+}
+
+// noStandbyFinding reports that no other node could take over the group.
+func noStandbyFinding(s nodestatus.Status, v *nodestatus.VIPStatus) Finding {
+	message := fmt.Sprintf("no standby: no other node can take over if %s fails: %s", v.Owner, describeNoStandby(v))
+	if s.IsDown(v) {
+		message = fmt.Sprintf("no standby: no other node can take over from %s: %s", v.Owner, describeNoStandby(v))
+	}
+	f := newFinding("standby", Broken, message, explainAdvice(v))
+	if v.Forecast != nil && v.Forecast.IfFails.Code == nodestatus.CodeAddressTaken {
+		f.Advice = "do not drain or stop " + v.Owner + " until that address is removed from the group or from the other " +
+			"host; the finding duplicate-address names it"
+		return f
+	}
+	for _, m := range s.Members {
+		switch {
+		case m.Name == v.Owner || m.Role == fsm.Witness.String():
+		case m.Drained:
+			f.peers = nil // no other finding tells the operator to undrain the node
+			return f
+		default:
+			f.peers = append(f.peers, m.Name)
+		}
+	}
+	return f
+}
+
+// loweredStandbyFindings notes the weighted health checks that fail on standby nodes. Weights exist to
+// rank such nodes, so the note changes no verdict.
+func loweredStandbyFindings(s nodestatus.Status, v *nodestatus.VIPStatus) []Finding {
+	if !hasLoweredStandby(*v) {
+		return nil
+	}
+	message := "a weighted health check or tracked interface lowers the priority of " +
+		humanize.JoinTruncated(v.Forecast.LoweredOn)
+	if slices.Contains(v.Forecast.LoweredOn, s.Node) {
+		message += humanize.Prefixed("; failing on "+s.Node+": ", strings.Join(v.FailingWeighted, "; "))
+	}
+	return []Finding{newFinding("check", Note, message, explainAdvice(v)).withCode(codeStandbyLowered)}
+}
+
+func hasLoweredStandby(v nodestatus.VIPStatus) bool {
+	return v.Forecast != nil && len(v.Forecast.LoweredOn) > 0
+}
+
+// Notes returns what the status shows although it changes no verdict.
+func Notes(s nodestatus.Status) (notes []string) {
+	if advice := DescribeLeaseAdvice(s); advice != "" {
+		notes = append(notes, advice)
+	}
+	if !slices.ContainsFunc(s.VIPs, hasLoweredStandby) {
+		return notes
+	}
+	for _, f := range findingsWithNotes(s) {
+		if f.Code == codeStandbyLowered {
+			notes = append(notes, f.Message)
+		}
+	}
+	return notes
+}
+
+// outageIfStopped describes the served groups that go down if their owner is stopped, and that match. It
+// returns "" if there are none.
+func outageIfStopped(s nodestatus.Status, match func(*nodestatus.VIPStatus) bool) string {
+	var first *nodestatus.VIPStatus
+	var groups []string
+	for i := range s.VIPs {
+		v := &s.VIPs[i]
+		if !v.IsServed() || v.Forecast == nil || v.Forecast.IfStopped.Result != nodestatus.ResultDown || !match(v) {
+			continue
+		}
+		if first == nil {
+			first = v
+		}
+		if v.Owner == first.Owner {
+			groups = append(groups, v.Name)
+		}
+	}
+	if first == nil {
+		return ""
+	}
+	action := "stopping"
+	if code := first.Forecast.IfStopped.Code; code == nodestatus.CodeAddressTaken || code == nodestatus.CodeHeldElsewhere {
+		action = "draining or stopping" // the move itself causes the outage
+	}
+	return fmt.Sprintf("%s %s would take %s down: %s",
+		action, first.Owner, humanize.JoinTruncated(groups), first.Forecast.IfStopped.Reason)
+}
+
+// forecastWaitReason returns why no owner should be stopped now according to the forecast, or "".
+func forecastWaitReason(s nodestatus.Status) string {
+	isUnintended := func(v *nodestatus.VIPStatus) bool { return !v.Forecast.IfStopped.ByDesign }
+	if outage := outageIfStopped(s, isUnintended); outage != "" {
+		return outage
+	}
+	for i := range s.VIPs {
+		// The next owner would bring up no VIP until it has probed the added ones.
+		if v := &s.VIPs[i]; v.Forecast != nil && v.Forecast.IfStopped.Code == nodestatus.CodeAddingVIPs && isUnintended(v) {
+			return v.Name + ": " + v.Forecast.IfStopped.Reason
+		}
+	}
+	return ""
+}
+
+// checkStandbys passes the served groups that have a healthy successor, if the probes have found that node
+// sound. It reports those whose successor is unhealthy, and must run after all other findings
+// about nodes have been added.
+func (e *evaluator) checkStandbys(st nodestatus.Status) {
+	sound := e.soundNodes()
+	var ready, awaitingRole, unhealthy []string
+	var reason string
+	for _, v := range st.VIPs {
+		if !v.IsServed() || v.Forecast == nil {
+			continue
+		}
+		switch o := v.Forecast.IfFails; {
+		case o.Code == nodestatus.CodeHostSetting: // the setting has a finding of its own
+		case o.Result == nodestatus.ResultUnhealthy:
+			unhealthy = append(unhealthy, v.Name)
+			reason = cmp.Or(reason, o.Reason)
+		case slices.ContainsFunc(o.Successors, func(node string) bool { return !sound[node] }):
+		case o.Result == nodestatus.ResultHealthy:
+			ready = append(ready, v.Name)
+		case o.Code == nodestatus.CodeOtherRole:
+			awaitingRole = append(awaitingRole, v.Name)
+		}
+	}
+	if len(unhealthy) > 0 {
+		f := newFinding("standby", Broken, "no healthy node can take over "+humanize.JoinTruncated(unhealthy)+": "+reason,
+			"run `quorate explain "+unhealthy[0]+"`, and `quorate status` on the standby nodes")
+		f.Groups = unhealthy
+		e.findings = append(e.findings, e.adjustForMigration(st, f))
+	}
+	if len(ready) > 0 {
+		e.addClusterFinding(Healthy, "standby", "a standby can take over %s", humanize.JoinTruncated(ready))
+	}
+	if len(awaitingRole) > 0 {
+		e.addClusterFinding(Healthy, "standby", "a standby can take over %s once its service has the required role",
+			humanize.JoinTruncated(awaitingRole))
+	}
+}
+
+// soundNodes returns the nodes that the probes have examined without finding anything that would break a
+// failover.
+func (e *evaluator) soundNodes() map[string]bool {
+	sound := map[string]bool{}
+	for _, f := range e.facts {
+		sound[f.Name] = f.Preflight != nil
+	}
+	for _, f := range e.findings {
+		if f.Grade >= Broken {
+			delete(sound, f.Node)
+			delete(sound, f.To)
+		}
+	}
+	return sound
+}
