@@ -47,6 +47,8 @@ type availabilitySetup struct {
 	preempt  bool
 	networks NetworkLayout
 	lans     [numLinks]lanSetup
+	// rules, if not nil, changes the groups. Only the forecast oracle can judge the result.
+	rules func([]fsm.Group)
 }
 
 // A lanSetup holds the lasting peculiarities of a client LAN.
@@ -96,6 +98,9 @@ func (s availabilitySetup) env() Env {
 			g.Preempt.Yes = s.preempt
 		}
 		env.Document.Groups = append(env.Document.Groups, g)
+	}
+	if s.rules != nil {
+		s.rules(env.Document.Groups)
 	}
 	return env
 }
