@@ -249,6 +249,17 @@ var forecastCases = []struct {
 		want:    "healthy n2,n3", reason: "may affect the group",
 	},
 	{
+		name: "the service runs only on the owner",
+		prepare: func(f *fixture) {
+			f.configure(func(d *fsm.Document, g *fsm.Group) {
+				g.Checks = []string{"app"}
+				d.Checks = []fsm.Check{{Name: "app", TCP: "127.0.0.1:80", OwnerOnly: true, StartPeriod: time.Minute,
+					Interval: time.Second, Timeout: time.Second, Rise: 1, Fall: 1}}
+			})
+		},
+		want: "healthy n2,n3", reason: "cannot be tested beforehand",
+	},
+	{
 		name:    "a standby has heavy packet loss",
 		prepare: func(f *fixture) { f.edit("n2", func(r *election.Renewal) { r.Health.HeavyLoss = true }) },
 		want:    "unknown unreliable", reason: "packet loss",
@@ -296,6 +307,10 @@ func TestForecast(t *testing.T) {
 			}
 			if reason := diagnose.WaitReason(s); (reason != "") != tt.waits {
 				t.Errorf("WaitReason() = %q, want a reason: %t", reason, tt.waits)
+			}
+			if verdict := diagnose.WorstGrade(diagnose.Findings(s)); v.Forecast.IfFails.Code == nodestatus.CodeQuorumLost &&
+				verdict == diagnose.Healthy {
+				t.Errorf("the verdict is %s although the quorum depends on the owner, want a warning", verdict)
 			}
 			wantWarning := v.Forecast.IfStopped.Result == nodestatus.ResultDown
 			if warning := diagnose.StopWarning(s, v.Owner); wantWarning && warning == "" {
