@@ -63,6 +63,7 @@ func (w *world) without(owner fsm.InstanceID, e event) *scenario {
 			s.decide(unaware)
 		}
 	}
+	s.addReunions()
 	return s
 }
 
@@ -89,15 +90,14 @@ func (s *scenario) chooseLeaders(candidates []int) []int {
 	}
 	// A leader that is stopped reassigns its own groups before it hands over.
 	reassignsOwn := s.event == stops && s.in.Leader == s.owner && diagnose.IsWorkingVoter(s.members[current].status)
+	lacksContact := func(i int) bool { return !s.reachesAll(i) }
 	switch {
-	case !reassignsOwn && !slices.Contains(candidates, current):
-		return candidates
-	case s.reachesAll(current):
+	case reassignsOwn && (lacksContact(current) || slices.ContainsFunc(candidates, lacksContact)):
+		return append(candidates, current) // the next leader may move the groups again
+	case reassignsOwn, slices.Contains(candidates, current) && !lacksContact(current):
 		return []int{current}
-	case reassignsOwn:
-		return append(candidates, current)
 	}
-	return candidates // the leader may hand over to a voter with better contacts
+	return candidates // the leader is gone, or may hand over to a voter with better contacts
 }
 
 // inputsOf returns the inputs from which the member with the index leader would decide.
@@ -171,6 +171,37 @@ func (s *scenario) decide(in *placement.Inputs) {
 	for _, a := range placement.Decide(in).Moves {
 		if in.Owner(a.Group) == s.owner && !a.Owner.IsZero() && !slices.Contains(s.targets[a.Group], a.Owner) {
 			s.targets[a.Group] = append(s.targets[a.Group], a.Owner)
+		}
+	}
+}
+
+// addReunions adds a target for groups that should be together, but that the decisions split up: the node
+// of each of the others, if nothing speaks against it. A later decision may gather them there, because a new
+// owner's earlier report of a backoff or of a lack of LAN no longer counts.
+func (s *scenario) addReunions() {
+	groups := s.in.State.Document.Groups
+	roots := s.in.State.Document.AffinityRoots()
+	for i, root := range roots {
+		if root != i {
+			s.shareTargets(&groups[i], &groups[root])
+		}
+	}
+	for i, root := range roots {
+		if root != i {
+			s.shareTargets(&groups[root], &groups[i])
+		}
+	}
+}
+
+// shareTargets adds the targets of the group from to those of the group to, if to moves as well and its
+// verdict there is clean.
+func (s *scenario) shareTargets(from, to *fsm.Group) {
+	if len(s.targets[to.Name]) == 0 {
+		return
+	}
+	for _, id := range s.targets[from.Name] {
+		if !slices.Contains(s.targets[to.Name], id) && len(s.in.Verdict(s.in.State.Nodes[id], to)) == 0 {
+			s.targets[to.Name] = append(s.targets[to.Name], id)
 		}
 	}
 }

@@ -24,7 +24,9 @@ type forecastOracle struct {
 	// lans knows the faults of the client LANs. It is nil if there are none.
 	lans *availabilityOracle
 	// predict returns a node's status with its forecasts.
-	predict func(*checkedCluster, *host) nodestatus.Status
+	predict func(*forecastOracle, *host) nodestatus.Status
+	// earlier holds each host's findings of findingsInterval ago.
+	earlier map[*host][]nodestatus.ReportedFinding
 	// describe describes the faults in failure messages.
 	describe string
 }
@@ -45,9 +47,19 @@ type trial struct {
 	heldSince   time.Duration
 }
 
+// findingsInterval is how long a finding must last before a daemon reports it to its peers.
+const findingsInterval = 500 * time.Millisecond
+
 // check kills or stops the host that holds the group g, and compares the forecasts with what happens. It
 // does nothing if the group is down.
 func (o *forecastOracle) check(g groupSetup, graceful bool) {
+	o.earlier = map[*host][]nodestatus.ReportedFinding{}
+	for _, h := range o.hosts {
+		if h.isRunning() {
+			o.earlier[h] = diagnose.FindingsToReport(h.agent.Core().Status(h.clock()))
+		}
+	}
+	o.run(findingsInterval)
 	owner := o.Holder(g.addr)
 	if owner == nil || !owner.isRunning() {
 		return
@@ -91,7 +103,7 @@ func (o *forecastOracle) collect(owner *host, graceful bool) (trials []*trial) {
 		if !h.isRunning() || h.isSharedWitness() {
 			continue
 		}
-		s := o.predict(o.checkedCluster, h)
+		s := o.predict(o, h)
 		for _, t := range trials {
 			i := slices.IndexFunc(s.VIPs, func(v nodestatus.VIPStatus) bool { return v.Name == t.name })
 			if i < 0 || s.VIPs[i].Owner != owner.node.Name {
@@ -141,7 +153,7 @@ func (o *forecastOracle) contradiction(t *trial, p prediction) string {
 		return ""
 	case p.Result == nodestatus.ResultUnknown:
 		return "the cluster has no faults"
-	case p.Result == nodestatus.ResultDown && (t.successor == nil || !o.reachesRouter(t.link, ipLayer, t.successor)):
+	case p.Result == nodestatus.ResultDown && !o.isServed(t):
 		return ""
 	case t.successor == nil:
 		return "the VIP stayed down"
@@ -159,6 +171,18 @@ func (o *forecastOracle) contradiction(t *trial, p prediction) string {
 	return ""
 }
 
+// isServed reports whether the group has a successor that reaches the client and can keep its lease. Over a
+// path that loses nearly everything, a host gets a lease now and then.
+func (o *forecastOracle) isServed(t *trial) bool {
+	if t.successor == nil || !o.reachesRouter(t.link, ipLayer, t.successor) {
+		return false
+	}
+	hasUsablePath := func(h *host) bool {
+		return h != t.successor && h.isRunning() && o.canCall(h.i, t.successor.i)
+	}
+	return slices.ContainsFunc(o.hosts, hasUsablePath)
+}
+
 // hasLostLastPeer reports whether a predicted successor has been passed over because the owner was the last
 // host that replied to it on the LAN. The successor then looks as cut off as a host that really is.
 func (o *forecastOracle) hasLostLastPeer(t *trial, p prediction) bool {
@@ -170,7 +194,7 @@ func (o *forecastOracle) hasLostLastPeer(t *trial, p prediction) bool {
 
 // daemonStatus returns the status of h as its daemon would: with the results of the voters' TCP probes, the
 // findings that the peers report, and the forecasts.
-func daemonStatus(c *checkedCluster, h *host) nodestatus.Status {
+func daemonStatus(c *forecastOracle, h *host) nodestatus.Status {
 	s := h.agent.Core().Status(h.clock())
 	for i := range s.Members {
 		m := &s.Members[i]
@@ -180,7 +204,9 @@ func daemonStatus(c *checkedCluster, h *host) nodestatus.Status {
 		}
 		own := peer.agent.Core().Status(peer.clock())
 		if peer != h && c.passesDatagrams(peer.i, h.i) {
-			m.Findings = diagnose.FindingsToReport(own)
+			m.Findings = slices.DeleteFunc(diagnose.FindingsToReport(own), func(r nodestatus.ReportedFinding) bool {
+				return !slices.ContainsFunc(c.earlier[peer], func(e nodestatus.ReportedFinding) bool { return e.ID == r.ID })
+			})
 		}
 		for _, voter := range own.AllVoters() {
 			to := c.hosts[slices.IndexFunc(c.hosts, func(p *host) bool { return p.node.Name == voter.Name })]
@@ -201,7 +227,7 @@ func (w *World) canDial(from, to *host) bool {
 
 // placementAloneStatus returns the status of h with the answers of release f0b6f2b9, whose `quorate
 // explain` ran fsm.Place without the owner, and ignored the quorum and the successor's health.
-func placementAloneStatus(_ *checkedCluster, h *host) nodestatus.Status {
+func placementAloneStatus(_ *forecastOracle, h *host) nodestatus.Status {
 	s := h.agent.Core().Status(h.clock())
 	in := h.agent.Core().Controller.Inputs()
 	for i := range s.VIPs {

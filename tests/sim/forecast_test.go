@@ -35,7 +35,7 @@ func TestForecastOracleRejectsPlacementAlone(t *testing.T) {
 	}
 }
 
-func runForecast(t *testing.T, seed uint64, trace bool, predict func(*checkedCluster, *host) nodestatus.Status) *Chaos {
+func runForecast(t *testing.T, seed uint64, trace bool, predict func(*forecastOracle, *host) nodestatus.Status) *Chaos {
 	r := rand.New(rand.NewPCG(seed, 17))
 	twoNetworks := r.IntN(3) == 0
 	s := randomSetup(r)

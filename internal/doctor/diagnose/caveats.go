@@ -29,10 +29,16 @@ var settingIDs = []string{
 	"arp-ignore", "infiniband", "ipv6-disabled", "return-path", "rp-filter", SourceNATID, "wrong-interface",
 }
 
+// hasClearLoss reports whether the path to m loses packets beyond doubt. Renewals in flight count as lost
+// for a moment, which can just reach the threshold of the warning. A peer reports only a warning that lasts.
+func hasClearLoss(m nodestatus.MemberStatus) bool {
+	return m.Alive && m.Link != nil && max(m.Link.LossIn, m.Link.LossOut) >= 2*lossWarningThreshold
+}
+
 // CaveatsOf returns the caveats of the member m.
 func CaveatsOf(s *nodestatus.Status, m nodestatus.MemberStatus) (c Caveats) {
 	if m.Name == s.Node {
-		c.Lossy = slices.ContainsFunc(linkFindings(*s), func(f Finding) bool { return f.ID == "packet-loss" })
+		c.Lossy = slices.ContainsFunc(s.Members, hasClearLoss)
 		c.TakenAddress = slices.ContainsFunc(s.VIPs, func(v nodestatus.VIPStatus) bool { return v.Conflict != nil })
 		for _, setting := range s.Settings {
 			c.Settings = append(c.Settings, HostSetting{ID: setting.ID, Addresses: setting.Addresses})

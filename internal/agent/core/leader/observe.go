@@ -54,7 +54,7 @@ func (c *Controller) isSeenElsewhere(id fsm.InstanceID) bool {
 }
 
 // lastingCut is how long two nodes must have been out of contact for packet loss to be an unlikely cause.
-// The loss on the path to a shared witness is not measured.
+// Few renewals pass to a shared witness, so loss on that path can go unnoticed.
 const lastingCut = 10 * time.Second
 
 // isRecentlyCut reports whether a reachable node is cut from a reachable voter, but not yet for lastingCut.
