@@ -84,7 +84,8 @@ func (c *Chaos) toggleDrain(h *host) {
 	}
 }
 
-// undrain undrains all nodes, retrying until the leader's state has no drained node.
+// undrain undrains all nodes, retrying until the leader's state has no drained node and its log
+// has no unapplied entry, which could be a drain.
 func (w *World) undrain() {
 	l := w.leader()
 	if l != nil && w.state(l).Formed() {
@@ -93,7 +94,8 @@ func (w *World) undrain() {
 				w.submitCommand(fsm.Command{Drain: &fsm.Drain{Node: h.node.ID}})
 			}
 		}
-		if len(w.state(l).Drained) == 0 {
+		hasAppliedAll := w.raft.CommitIndex(l.i) == w.raft.Last(l.i).Index && w.raft.Pending(l.i) == 0
+		if len(w.state(l).Drained) == 0 && hasAppliedAll {
 			return
 		}
 	}
