@@ -8,6 +8,7 @@ import (
 	"reflect"
 	"slices"
 
+	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/placement"
@@ -81,17 +82,14 @@ func (w *world) predict() map[string]groupResult {
 	return results
 }
 
-const (
-	maxReportedAdjust  = 254 // the highest sum of weights that a node reports
-	maxLoweredStandbys = 16
-)
+const maxLoweredStandbys = 16
 
 // loweredStandbys returns the standbys of g whose sum of weights is below best, that of a healthy node.
 func (w *world) loweredStandbys(g *fsm.Group, best int) (names []string) {
 	for _, m := range w.members {
 		n := w.in.Nodes[m.node.ID]
 		isStandby := m.node.Role == fsm.Member && m.node.ID != w.in.Owner(g.Name) && !g.Excludes(m.node.Name)
-		if isStandby && n.Recent && !n.LacksConfig && n.Reports[g.Name].Adjust < min(best, maxReportedAdjust) {
+		if isStandby && n.Recent && !n.LacksConfig && n.Reports[g.Name].Adjust < min(best, election.MaxAdjust) {
 			names = append(names, m.node.Name)
 		}
 	}

@@ -61,7 +61,9 @@ func describeDoubt(m member, worst nodestatus.MemberStatus) nodestatus.Outcome {
 	case len(worst.UnreachableVoters) > 0:
 		return unknown(nodestatus.CodeUnreliable,
 			worst.Name+" cannot connect to "+humanize.JoinTruncated(worst.UnreachableVoters)+" over TCP")
-	case !worst.Ready && worst.UnableReason == "":
+	case worst.UnableReason != "":
+		return unknown(nodestatus.CodeUnreliable, worst.Name+" reaches no majority of the voters")
+	case !worst.Ready:
 		return unknown(nodestatus.CodeSettling, "the vote of "+worst.Name+" does not count yet")
 	case worst.Lagging:
 		return unknown(nodestatus.CodeSettling, worst.Name+" has not caught up with the Raft log")
@@ -87,7 +89,7 @@ func (w *world) possibleLeaders(all []nodestatus.MemberStatus) (leaders []int) {
 // reachesAll reports whether the member with the index i has contact with every node that is left.
 func (q *quorum) reachesAll(i int) bool {
 	return !slices.ContainsFunc(q.worst, func(m nodestatus.MemberStatus) bool {
-		return m.Alive && (diagnose.AreCut(q.worst[i], m) || slices.Contains(q.worst[i].UnreachableVoters, m.Name))
+		return m.Alive && !diagnose.Reaches(q.worst[i], m)
 	})
 }
 

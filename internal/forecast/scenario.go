@@ -180,13 +180,12 @@ func (s *scenario) decide(in *placement.Inputs) {
 // owner's earlier report of a backoff or of a lack of LAN no longer counts.
 func (s *scenario) addReunions() {
 	groups := s.in.State.Document.Groups
-	roots := s.in.State.Document.AffinityRoots()
-	for i, root := range roots {
+	for i, root := range s.affinityRoots {
 		if root != i {
 			s.shareTargets(&groups[i], &groups[root])
 		}
 	}
-	for i, root := range roots {
+	for i, root := range s.affinityRoots {
 		if root != i {
 			s.shareTargets(&groups[root], &groups[i])
 		}

@@ -23,6 +23,8 @@ type world struct {
 	blind   nodestatus.Outcome
 	down    map[string]bool // the groups that are known to be down
 	delayed map[string]bool // the groups whose failover would be delayed
+	// affinityRoots is the result of fsm.Document.AffinityRoots.
+	affinityRoots []int
 }
 
 // A member is one node of a world.
@@ -36,7 +38,7 @@ type member struct {
 }
 
 func newWorld(s *nodestatus.Status, in *placement.Inputs) *world {
-	w := &world{in: *in, blind: whyBlind(s, in)}
+	w := &world{in: *in, blind: whyBlind(s, in), affinityRoots: in.State.Document.AffinityRoots()}
 	w.in.Nodes = maps.Clone(in.Nodes)
 	w.in.ConfigPending = false
 	w.in.ReportsPending = false
@@ -85,7 +87,7 @@ func (w *world) addMember(s *nodestatus.Status, node fsm.Node, m nodestatus.Memb
 	}
 	added.Lossy = added.Lossy || n.HeavyLoss
 	if added.unreported {
-		n.LacksConfig = true // whatever the node last reported is outdated
+		n.Outdated = true
 		w.in.Nodes[node.ID] = n
 	}
 	w.members = append(w.members, added)

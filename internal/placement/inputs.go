@@ -55,11 +55,14 @@ type Node struct {
 	// LacksContact means that renewals do not pass in both directions between the node and the leader.
 	// It is false if that is unknown.
 	LacksContact bool
-	LacksConfig  bool   // the node's report is about an earlier configuration
-	Applied      uint64 // the log index on which the node's report is based
-	VoterReady   bool
-	NeverLeads   bool // the node is a shared witness
-	HeavyLoss    bool // see election.Health
+	LacksConfig  bool // the node's report is about an earlier configuration
+	// Outdated means that the node's report cannot be trusted, so that the node gets no group. Only
+	// forecasts set it.
+	Outdated   bool
+	Applied    uint64 // the log index on which the node's report is based
+	VoterReady bool
+	NeverLeads bool // the node is a shared witness
+	HeavyLoss  bool // see election.Health
 	// Heard means that the node's renewals reach the deciding node, and Recent that the last complete
 	// one is less than a lease old.
 	Heard, Recent bool
@@ -77,6 +80,8 @@ type Node struct {
 	// longest such delay.
 	EligibleFor map[string]time.Duration
 }
+
+func (n *Node) lacksValidReport() bool { return n.LacksConfig || n.Outdated }
 
 // A Report is a node's report about one group.
 type Report struct {
@@ -108,7 +113,7 @@ func (in *Inputs) Verdict(n fsm.Node, g *fsm.Group) eligibility.Verdict {
 		Alive:       node.Alive,
 		Stopping:    node.Stopping,
 		Unable:      in.whyUnassignable(&node),
-		LacksConfig: node.LacksConfig,
+		LacksConfig: node.lacksValidReport(),
 		Unfit:       report.Unfit,
 		Cause:       report.Cause,
 		OtherRole:   report.OtherRole,

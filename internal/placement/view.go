@@ -15,7 +15,7 @@ func (in *Inputs) View() fsm.PlacementView {
 	v.Pinned = maps.Clone(in.Starting)
 	for id, node := range in.Nodes {
 		n := v.Nodes[id]
-		n.Unassignable = id != in.Self && node.Alive && (node.LacksConfig || in.whyUnassignable(&node) != "")
+		n.Unassignable = id != in.Self && node.Alive && (node.lacksValidReport() || in.whyUnassignable(&node) != "")
 		for group, f := range node.Failures {
 			mapsx.Set(&n.Failed, group, f.Count)
 		}

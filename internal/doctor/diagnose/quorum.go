@@ -20,6 +20,12 @@ func AreCut(a, b nodestatus.MemberStatus) bool {
 	return slices.Contains(a.CutVoters, b.Name) || slices.Contains(b.CutVoters, a.Name)
 }
 
+// Reaches reports whether, as far as is known, the node from can exchange datagrams with the node to, and
+// connect to it.
+func Reaches(from, to nodestatus.MemberStatus) bool {
+	return !AreCut(from, to) && !slices.Contains(from.UnreachableVoters, to.Name)
+}
+
 // SpareVotes returns how many more working voters the node m reaches than a majority requires. If the
 // result is negative, m can neither lead nor get a lease.
 func SpareVotes(m nodestatus.MemberStatus, members []nodestatus.MemberStatus) int {
@@ -29,7 +35,7 @@ func SpareVotes(m nodestatus.MemberStatus, members []nodestatus.MemberStatus) in
 		if o.Voter {
 			voters++
 		}
-		if IsWorkingVoter(o) && !AreCut(m, o) && !slices.Contains(m.UnreachableVoters, o.Name) {
+		if IsWorkingVoter(o) && Reaches(m, o) {
 			reached++
 		}
 	}

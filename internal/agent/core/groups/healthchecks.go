@@ -28,10 +28,6 @@ func (s *healthCheckSet) setDefinitions(defs []fsm.Check) {
 	s.defs = byName
 }
 
-// maxPriorityAdjustment bounds the sum of the weights in both directions. Priorities range from 1
-// to 254, so a larger sum would make no difference.
-const maxPriorityAdjustment = 254
-
 // A healthSummary is the combined result of a group's health checks and tracked interfaces on this
 // node.
 type healthSummary struct {
@@ -97,7 +93,7 @@ func (g *group) healthStatus() (out healthSummary) {
 		}
 		out.add(t.Weight, up, "interface "+t.Interface, "it is missing or down", "")
 	}
-	out.priorityAdjustment = min(max(out.priorityAdjustment, -maxPriorityAdjustment), maxPriorityAdjustment)
+	out.priorityAdjustment = min(max(out.priorityAdjustment, -election.MaxAdjust), election.MaxAdjust)
 	return out
 }
 
