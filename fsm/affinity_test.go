@@ -218,3 +218,26 @@ func BenchmarkPlace(b *testing.B) {
 		})
 	}
 }
+
+// TestTogetherAfterServiceFailure checks that only a service that is still down keeps a served group from
+// following it.
+func TestTogetherAfterServiceFailure(t *testing.T) {
+	partner := db
+	partner.Together = []string{"web"}
+	newFailedOnN1 := func() *scene {
+		sc := newScene(t, 2, doc(web, partner)).on("web=n1 db=n2", ReasonFirstOwner)
+		sc.do(Command{Raise: &Raise{Level: Level}})
+		sc.on("web=n2", ReasonStartFailed)
+		sc.node("n1", func(n *NodeView) { put(&n.Unproven, "web", true) })
+		return sc
+	}
+
+	sc := newFailedOnN1()
+	sc.do(Command{Report: &Report{Opened: []TakeoverTiming{{Group: "web", Epoch: sc.s.Assignments["web"].Epoch}}}})
+	sc.failing("db", "n2")
+	sc.want("web=n1:together db=n1:check-failed")
+
+	sc = newFailedOnN1()
+	sc.failing("web", "n2")
+	sc.want("web=n1:check-failed")
+}

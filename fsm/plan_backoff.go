@@ -105,3 +105,24 @@ func (p *plan) failingPenalty(group, n int) int {
 func (p *plan) hasFailedToStart(group, n int) bool {
 	return n != noNode && p.isFailing(group, n) && p.nodeViews[n].StartFailed[p.groups[group].Name]
 }
+
+// keepsFailingToStart reports whether the group's service has failed on node n, and no node has brought
+// the group up since.
+func (p *plan) keepsFailingToStart(group, n int) bool {
+	name := p.groups[group].Name
+	if !p.nodeViews[n].Unproven[name] {
+		return false
+	}
+	for _, e := range slices.Backward(p.state.Events) {
+		if e.Group != name {
+			continue
+		}
+		if e.Opened || e.Kind == EventOwnerResumed {
+			return false
+		}
+		if e.From == p.nodes[n].ID && (e.Reason == ReasonStartFailed || e.Reason == ReasonNoHealthyNode) {
+			return true
+		}
+	}
+	return false
+}
