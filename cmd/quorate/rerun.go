@@ -35,7 +35,8 @@ func newRerunCommand() *cobra.Command {
 owner that is the active hook, and the group's owner-only health checks then start over with a new
 start period. On any other node it is the backup or fault hook. The VIPs stay where they are.
 
-If the owner is backing off after its before_active hook failed, it retries immediately.
+If the service has failed, because before_active failed or an owner-only health check is failing,
+the owner stops the service and starts it again at once. The VIPs are down meanwhile.
 
 The default node is the group's owner, or this node with election: vrrp. The exit code is 1 if the
 hook fails or reaches its timeout. Interrupting the command does not stop the hook.`,
@@ -100,18 +101,27 @@ func (r *rerunReport) await(ctx context.Context, client *api.Client, wait *hookW
 // node, and then sets r.Error. It returns an error if a change of state has made the result obsolete.
 func (r *rerunReport) update(v nodestatus.VIPStatus) (finished bool, err error) {
 	isActive := v.State == nodestatus.GroupActive
+	left := v.Owner != r.Node && v.Owner != "" // with when_all_fail: release, a failed group has no owner
 	superseded := false
-	switch core.Hook(r.Hook) {
-	case core.HookBeforeActive:
-		left := v.Owner != r.Node
+	switch hook := core.Hook(r.Hook); {
+	case r.Restart && isActive: // the active hook may be the one that starts the service
+		finished = v.PendingHook == ""
+		if finished && v.HookFailure != "" {
+			r.Hook = string(core.HookActive)
+			r.Error = v.HookFailure
+		}
+	case hook == core.HookBeforeActive:
 		// StartError describes the previous attempt until the node backs off or loses the group.
-		failed := v.StartError != "" && (v.StartFailed && !left || left && hasStartFailed(v))
+		isBackingOff := v.StartFailed || v.RetryInMS > 0
+		failed := v.StartError != "" && (isBackingOff && !left || left && hasStartFailed(v))
 		if failed {
 			r.Error = v.StartError
 		}
 		finished = failed || isActive
 		superseded = left && !failed
-	case core.HookActive:
+	case r.Restart: // the service is stopping
+		superseded = left
+	case hook == core.HookActive:
 		r.Error = v.HookFailure
 		finished = v.PendingHook == ""
 		superseded = !isActive
@@ -134,6 +144,8 @@ func renderRerun(p *termui.Page, r rerunReport) {
 	case r.Hook == "":
 		p.Printf("%s: no hook to run on %s; restarted any owner-only health checks and cleared any hook failure\n",
 			r.Group, r.Node)
+	case r.Restart:
+		p.Printf("%s: restarted the service on %s; the %s hook succeeded after %d ms\n", r.Group, r.Node, r.Hook, r.TookMS)
 	default:
 		p.Printf("%s: the %s hook succeeded on %s in %d ms\n", r.Group, r.Hook, r.Node, r.TookMS)
 	}

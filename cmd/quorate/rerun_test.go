@@ -70,8 +70,23 @@ func TestRerunResult(t *testing.T) {
 		{"before_active", status{Owner: "n1", StartFailed: true, StartError: "killed"}, "finished killed"},
 		{"before_active", status{Owner: "n2", Reason: "start-failed", StartError: "killed"}, "finished killed"},
 		{"before_active", status{Owner: "n2", Reason: "move", StartError: "killed"}, "superseded"},
+		{"before_active", status{State: "unowned", StartError: "killed"}, "running"},
+		{"before_active", status{State: "unowned", StartError: "killed", RetryInMS: 5000}, "finished killed"},
+		{"restart", status{Owner: "n1", State: "waiting", PendingHook: "fault"}, "running"},
+		{"restart", status{Owner: "n1", State: "active", PendingHook: "backup"}, "running"},
+		{"restart", status{Owner: "n1", State: "active", HookFailure: "killed"}, "finished killed"},
+		{"restart with before_active", status{Owner: "n1", State: "active", PendingHook: "active"}, "running"},
+		{"restart with before_active", status{Owner: "n1", State: "active", HookFailure: "killed"}, "finished killed"},
+		{"restart", status{Owner: "n2", State: "backup"}, "superseded"},
 	} {
 		r := rerunReport{RerunStarted: api.RerunStarted{Group: "web", Node: "n1", Hook: tc.hook}}
+		if tc.hook == "restart" {
+			r.Hook = "active"
+			r.Restart = true
+		} else if tc.hook == "restart with before_active" {
+			r.Hook = "before_active"
+			r.Restart = true
+		}
 		got := "running"
 		if finished, err := r.update(tc.v); err != nil {
 			got = "superseded"

@@ -347,8 +347,8 @@ checks:
     # node is normal and causes no warning. (not with weight or owner_only; default: false)
     # selects_role: true
     # Run the health check only on the node that holds the group, for a service that the active hook
-    # starts. After a failure the group moves, and the node backs off. (used by one group; not with
-    # weight or selects_role; default: false)
+    # starts. After a failure the group moves, or else the service restarts in place. (used by one
+    # group; not with weight or selects_role; default: false)
     # owner_only: true
     # How long the service may take to pass the health check for the first time after the active
     # hook. (1s to 1h; only with owner_only; longer than interval; default: 30s with owner_only)

@@ -30,8 +30,8 @@ type rerunRequest struct {
 	By    string `json:"by"` // the requester, as user@node
 }
 
-// Rerun makes a node run the hook of a group's current state again, and restart the group's
-// owner-only health checks. It returns once the hook is queued.
+// Rerun makes a node restart a group's failed service, or else run the hook of the group's current state
+// again and restart the owner-only health checks. It does not wait for a hook.
 func (c Commands) Rerun(ctx context.Context, req api.RerunRequest, user string) (none api.RerunStarted, err error) {
 	peer, isLocal, err := c.locateHookNode(ctx, req.Group, req.Node)
 	if err != nil {
@@ -92,6 +92,9 @@ func selectHookNode(st nodestatus.Status, v nodestatus.VIPStatus, name string) (
 		return nodestatus.MemberStatus{Name: st.Node}, nil
 	}
 	name = cmp.Or(name, v.Owner)
+	if name == "" && v.RetryInMS > 0 { // the service has failed everywhere, and this node can try again
+		name = st.Node
+	}
 	m, isMember := slicesx.Find(st.Members, func(m nodestatus.MemberStatus) bool { return m.Name == name })
 	switch {
 	case name == "":
@@ -144,17 +147,15 @@ func (n *Node) localGroupStatus(ctx context.Context, group string) (nodestatus.V
 }
 
 func (n *Node) rerunLocally(ctx context.Context, q rerunRequest) (none api.RerunStarted, err error) {
-	before, err := n.localGroupStatus(ctx, q.Group)
+	st, startHook, err := n.Agent.RerunHooks(ctx, q.Group)
 	if err != nil {
 		return none, err
 	}
-	st, err := n.Agent.RerunHooks(ctx, q.Group)
-	if err != nil {
-		return none, err
-	}
-	started := api.RerunStarted{Group: q.Group, Node: st.Node, Hook: api.FindGroup(st, q.Group).PendingHook}
-	if before.StartFailed && before.Owner == st.Node { // the request has ended the backoff
-		started.Hook = string(core.HookBeforeActive)
+	started := api.RerunStarted{
+		Group:   q.Group,
+		Node:    st.Node,
+		Hook:    cmp.Or(string(startHook), api.FindGroup(st, q.Group).PendingHook),
+		Restart: startHook != "",
 	}
 	n.Log.Info("rerun requested", "group", q.Group, "by", q.By)
 	return started, nil

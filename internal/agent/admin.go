@@ -45,20 +45,20 @@ func (a *Agent) Remove(ctx context.Context, r core.Removal) error {
 	return a.runCommand(ctx, func() (fsm.Command, error) { return a.cluster.Controller.Remove(r) })
 }
 
-// RerunHooks runs the hook of a group's current state again on this node, and restarts the group's
-// owner-only health checks. It returns the status at the moment when the hook is queued, which names
-// the hook even if that finishes at once. Use Status to follow the progress.
-func (a *Agent) RerunHooks(ctx context.Context, group string) (nodestatus.Status, error) {
+// RerunHooks calls groups.Groups.RerunHooks. It also returns the status at the moment when the request
+// has taken effect, which names a repeated hook even if that finishes at once.
+func (a *Agent) RerunHooks(ctx context.Context, group string) (_ nodestatus.Status, startHook core.Hook, _ error) {
 	type outcome struct {
-		status  nodestatus.Status
-		refusal error
+		status    nodestatus.Status
+		startHook core.Hook
+		refusal   error
 	}
 	got, err := query(ctx, a, func() outcome {
-		refusal := a.core.RerunHooks(group)
+		startHook, refusal := a.core.RerunHooks(group)
 		a.step(a.eventTime(), core.TimerFired{})
-		return outcome{a.core.Status(a.cfg.Now()), refusal}
+		return outcome{a.core.Status(a.cfg.Now()), startHook, refusal}
 	})
-	return got.status, cmp.Or(err, got.refusal)
+	return got.status, got.startHook, cmp.Or(err, got.refusal)
 }
 
 // PlanApply validates a cluster configuration against this node's view of the cluster. It returns

@@ -23,6 +23,8 @@ type RerunStarted struct {
 	// The hook: before_active, active, backup or fault. It is absent if the group has no hook for its
 	// state on that node.
 	Hook string `json:"hook,omitempty"`
+	// The service had failed, so the node stops it and starts it again. Hook is then the start hook.
+	Restart bool `json:"restart,omitempty"`
 }
 
 func (h *handler) handleRerun(r *http.Request, req RerunRequest) (any, error) {

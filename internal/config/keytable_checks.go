@@ -140,7 +140,7 @@ var checkKeys = &section{
 			commentedOut: true,
 			clusterOnly:  ownerOnlyNeedsCluster,
 			doc: "run the health check only on the node that holds the group, for a service that the active hook " +
-				"starts. After a failure the group moves, and the node backs off",
+				"starts. After a failure the group moves, or else the service restarts in place",
 		},
 		{
 			name:         "start_period",

@@ -31,6 +31,7 @@ var reasons = map[string]string{
 	// Reasons why a node released a group. Package eligibility has those why a node cannot hold one.
 	"lease-expired":     "no majority confirmed the lease in time",
 	"daemon-restarted":  "the daemon was restarted",
+	"service-restarted": "the service had failed, and was started again in place",
 	"device-changed":    "the interface of a VIP changed",
 	"group-deleted":     "the group is no longer in the configuration",
 	"no-virtual-router": "VRRP adverts cannot be sent for the group",

@@ -21,9 +21,10 @@ const (
 // Reasons for not holding a group that are used in more than one place. DescribeReason explains all
 // reasons.
 const (
-	ReasonDeleted   = "group-deleted"
-	ReasonNoRouter  = "no-virtual-router"
-	ReasonOutranked = "outranked"
+	ReasonDeleted          = "group-deleted"
+	ReasonNoRouter         = "no-virtual-router"
+	ReasonOutranked        = "outranked"
+	ReasonServiceRestarted = "service-restarted"
 )
 
 // A NodePhase is the lifecycle phase of a node in its cluster. FormationPhase returns the phases of

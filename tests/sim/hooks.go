@@ -30,8 +30,10 @@ type hookModel struct {
 	w   *World
 	rng *rand.Rand // separate, so that a hook changes no other random choice
 	// behave decides how a program that is beginning will end.
-	behave   func(h *host, run core.RunHook) hookBehavior
-	services [maxHosts][]*service
+	behave func(h *host, run core.RunHook) hookBehavior
+	// passesOwnerCheck decides the result of one run of an owner-only health check.
+	passesOwnerCheck func(*service) bool
+	services         [maxHosts][]*service
 	// The lease deadline that each host's daemon last computed for each VIP, whether or not the
 	// fence accepted it.
 	deadlines [maxHosts][maxAddrs]election.Instant
@@ -110,7 +112,10 @@ type daemonState struct {
 	// A program has ended after the daemon began to shut down.
 	delayedExit bool
 	startFailed bool // a before_active hook has failed, and no VIP has come up since
-	checkGen    int  // changes whenever the owner-only health checks start or stop
+	// neverPassed is true if the owner-only health check has started, and has not passed since. unowned is
+	// true if the lease ended then under when_all_fail: release, and no stop hook has begun.
+	neverPassed, unowned bool
+	checkGen             int // changes whenever the owner-only health checks start or stop
 }
 
 func (d *daemonState) hasRun() bool { return d.firstRunAt != 0 }
@@ -124,6 +129,7 @@ func newHookModel(w *World, seed uint64) *hookModel {
 		hasSlowWorkers: w.env.Slow > 0,
 	}
 	m.behave = m.randomBehavior
+	m.passesOwnerCheck = func(s *service) bool { return s.isRunning() && !s.crashed }
 	return m
 }
 
@@ -247,6 +253,7 @@ func (m *hookModel) beginProgram(s *service) {
 		s.crashed = false
 	} else {
 		s.parts[part].needsStop = false
+		s.endUnowned()
 	}
 	if !s.needsStop() {
 		s.daemon.leftAt = 0
@@ -319,17 +326,22 @@ func (p servicesPort) SetOwnerChecks(group string, run bool) {
 	m := p.w.services
 	s := m.service(p.host, group)
 	s.daemon.checkGen++
-	if def, _ := p.knownState().Document.Group(group); !run || !slices.Contains(def.Checks, ownerCheckName(group)) {
+	s.daemon.neverPassed = run
+	name := ownerCheckName(group)
+	doc := p.knownState().Document
+	if def, _ := doc.Group(group); !run || !slices.Contains(def.Checks, name) {
 		return
 	}
 	m.checkOwnerCheckStart(s)
+	interval := doc.Checks[slices.IndexFunc(doc.Checks, func(c fsm.Check) bool { return c.Name == name })].Interval
 	gen := s.daemon.checkGen
 	var probe func()
 	probe = func() {
 		if s.daemon.checkGen == gen {
-			pass := s.isRunning() && !s.crashed
-			p.post(core.CheckResult{Check: ownerCheckName(group), Pass: pass, Reason: "it is down"})
-			p.afterIfAlive(ownerCheckInterval, probe)
+			pass := m.passesOwnerCheck(s)
+			p.post(core.CheckResult{Check: name, Pass: pass, Reason: "it is down"})
+			s.daemon.neverPassed = s.daemon.neverPassed && !pass
+			p.afterIfAlive(interval, probe)
 		}
 	}
 	p.afterIfAlive(time.Millisecond, probe)
@@ -345,7 +357,7 @@ func (h *host) rerunHooks(group string) error {
 	if !h.isRunning() || !h.idle {
 		return errDaemonBusy
 	}
-	err := h.agent.Core().RerunHooks(group)
+	_, err := h.agent.Core().RerunHooks(group)
 	h.w.tracef("n%d is asked to rerun the hooks of %s: error %v", h.i+1, group, err)
 	h.post(core.TimerFired{})
 	return err

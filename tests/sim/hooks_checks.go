@@ -113,7 +113,7 @@ func (m *hookModel) onDeadline(h *host, addr netip.Addr, until election.Instant)
 	a := m.w.addrIndex(addr)
 	s := m.serviceBehind(h, a)
 	if s != nil && until != 0 && !m.hasLease(s) {
-		s.tenure = tenure{since: m.w.now}
+		s.tenure = tenure{since: m.w.now, mayServe: s.daemon.unowned}
 		s.updateMayServe()
 	}
 	m.deadlines[h.i][a] = until
@@ -145,6 +145,7 @@ func (m *hookModel) checkVIP(h *host, a int) {
 	}
 	s.tenure.isUp = true
 	s.daemon.startFailed = false
+	s.daemon.unowned = false
 	m.record(s, "VIP up")
 	s.updateMayServe()
 	if !s.tenure.mayServe {
@@ -200,7 +201,9 @@ func (m *hookModel) checkStart(s *service, run core.RunHook) {
 // checkOwnerCheckStart checks that an owner-only health check tests no service in transition.
 func (m *hookModel) checkOwnerCheckStart(s *service) {
 	m.coverage[caseOwnerCheck]++
-	if s.isBusy() || !s.needsStop() {
+	def, _ := s.definition()
+	hasStartHook := len(def.Hooks.Active) > 0 || s.hasBeforeActive()
+	if s.isBusy() || hasStartHook && !s.needsStop() {
 		m.w.violatef("%v: the owner-only health check starts, want it to wait until the start hooks have finished", s)
 	}
 }
@@ -225,7 +228,10 @@ func (m *hookModel) afterIteration(h *host) {
 // so unsettledReason covers the services that it has inherited.
 func (m *hookModel) checkStopFollows(s *service) {
 	d := &s.daemon
-	if d.leftAt == 0 && d.hasRun() && s.needsStop() && !m.hasLease(s) {
+	hasLeft := d.leftAt == 0 && d.hasRun() && s.needsStop() && !m.hasLease(s)
+	if hasLeft && s.mayRunUnowned() {
+		d.unowned = true
+	} else if hasLeft {
 		d.leftAt = m.w.now
 		if s.isBusy() {
 			m.coverage[caseLeftDuringHook]++
@@ -233,6 +239,26 @@ func (m *hookModel) checkStopFollows(s *service) {
 	}
 	if d.leftAt != 0 && !s.isBusy() && m.w.now-max(d.leftAt, d.idleAt, s.host.thawedAt) > s.host.lease {
 		m.w.violatef("%v: the group has left, and no stop hook has begun for a whole lease, want one at once", s)
+	}
+}
+
+// mayRunUnowned reports whether the service may keep running although its host has no lease: it may be
+// in a long recovery, and when_all_fail: release has left the group without another owner.
+func (s *service) mayRunUnowned() bool {
+	def, _ := s.definition()
+	if def == nil || def.WhenAllFail != fsm.AllFailRelease || !s.daemon.neverPassed && !s.daemon.unowned {
+		return false
+	}
+	owner := s.host.knownState().Assignments[s.group].Owner
+	return owner.IsZero() || owner == s.host.node.ID
+}
+
+// endUnowned is called when a stop hook begins. The service then needs a new start before its VIPs.
+func (s *service) endUnowned() {
+	if s.daemon.unowned {
+		s.daemon.unowned = false
+		s.tenure.mayServe = false
+		s.updateMayServe()
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
+	svc "github.com/quorate/quorate/internal/agent/core/service"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/tests/sim/raftmodel"
 	"github.com/quorate/quorate/tests/testutil/tier"
@@ -15,9 +16,9 @@ import (
 
 const (
 	serviceStartPeriod = 5 * time.Second
-	// firstServiceBackoff is one minute plus, for each of three members, the start period and the
-	// time to detect a failure.
-	firstServiceBackoff = time.Minute + 3*(serviceStartPeriod+time.Second)
+	// firstServiceBackoff follows a health check that never passed. It is, for each of three members, the
+	// start period and the time to detect a failure.
+	firstServiceBackoff = 3 * (serviceStartPeriod + time.Second)
 )
 
 // A serviceCluster has three members and one group. Its active hook starts a service, which an
@@ -90,6 +91,22 @@ func (c *serviceCluster) wantStarts(n int) {
 	}
 }
 
+// wantDoublingGaps checks that each node has tried the service repeatedly, after backoffs that double.
+func (c *serviceCluster) wantDoublingGaps(first time.Duration) {
+	c.t.Helper()
+	for _, h := range c.hosts {
+		starts := slices.DeleteFunc(slices.Clone(c.starts), func(s serviceStart) bool { return s.host != h })
+		if len(starts) < 3 {
+			c.fail("n%d tried the service %d times, want at least 3", h.i+1, len(starts))
+		}
+		for i := 1; i < len(starts); i++ {
+			if gap, want := starts[i].at-starts[i-1].at, first<<(i-1); gap < want {
+				c.fail("n%d restarted the service %v after failure %d, want a backoff of at least %v", h.i+1, gap, i, want)
+			}
+		}
+	}
+}
+
 func (c *serviceCluster) wantOwner(h *host) {
 	c.t.Helper()
 	if got := c.owner(); got != h {
@@ -146,7 +163,7 @@ func TestOwnerCheckBacksOff(t *testing.T) {
 			configure := func(g *fsm.Group) { g.WhenAllFail = policy }
 			forEachServiceCluster(t, configure, func(c *serviceCluster) {
 				c.works = neverWorks
-				c.run(30 * time.Second)
+				c.run(firstServiceBackoff)
 				c.wantStarts(3)
 				if held := c.Holder(0) != nil; held != (policy == fsm.AllFailKeep) {
 					c.fail("VIP held after the service failed on all nodes = %v, want %v with policy %v",
@@ -156,18 +173,7 @@ func TestOwnerCheckBacksOff(t *testing.T) {
 					c.forceLeader(c.next(c.leader()))
 					c.run(10 * time.Second)
 				}
-				for _, h := range c.hosts {
-					starts := slices.DeleteFunc(slices.Clone(c.starts), func(s serviceStart) bool { return s.host != h })
-					if len(starts) < 3 {
-						c.fail("n%d tried the service %d times in ten minutes, want at least 3", h.i+1, len(starts))
-					}
-					for i := 1; i < len(starts); i++ {
-						if gap, want := starts[i].at-starts[i-1].at, firstServiceBackoff<<(i-1); gap < want {
-							c.fail("n%d restarted the service %v after failure %d, want a backoff of at least %v",
-								h.i+1, gap, i, want)
-						}
-					}
-				}
+				c.wantDoublingGaps(firstServiceBackoff)
 			})
 		})
 	}
@@ -178,10 +184,8 @@ func TestOwnerCheckCrashLoop(t *testing.T) {
 	t.Parallel()
 	forEachServiceCluster(t, nil, func(c *serviceCluster) {
 		c.works = func(_ *host, uptime time.Duration) bool { return uptime < 2*time.Second }
-		c.run(firstServiceBackoff)
-		c.wantStarts(3)
-		c.run(2 * firstServiceBackoff)
-		c.wantStarts(6)
+		c.run(3 * time.Minute)
+		c.wantDoublingGaps(svc.MinDelay)
 	})
 }
 

@@ -116,7 +116,9 @@ func downFinding(s nodestatus.Status, v *nodestatus.VIPStatus) Finding {
 	case v.State == nodestatus.GroupUnowned && v.Epoch == 0:
 		return down(codeNeverOwned, "no owner has been assigned yet")
 	case v.State == nodestatus.GroupUnowned:
-		return down(codeUnowned, "no node owns it")
+		f := down(codeUnowned, "no node owns it")
+		f.Advice += humanize.Prefixed("; ", retryAdvice(v))
+		return f
 	}
 	f := down(codeOwnerNotServing, "its owner "+v.Owner+" has not brought it up")
 	if v.Owner == s.Node {
@@ -178,6 +180,7 @@ func ownerFailingFinding(s nodestatus.Status, v *nodestatus.VIPStatus) Finding {
 	}
 	message := fmt.Sprintf("failing on %s, which holds the VIP, so clients may not be served: %s", v.Owner, reasons)
 	advice := fmt.Sprintf("repair the service on %s; `%s` shows why no other node takes over", v.Owner, explainAdvice(v))
+	advice += humanize.Prefixed("; ", retryAdvice(v))
 	f := newFinding("check", Warning, message, advice)
 	f.inferred = v.Owner != s.Node
 	return f.withCode(codeOwnerFailing).about(v.Owner).formerly("group")

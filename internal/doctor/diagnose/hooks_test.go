@@ -83,6 +83,17 @@ func TestStartFailed(t *testing.T) {
 	}
 }
 
+func TestAdviceNamesNextAttempt(t *testing.T) {
+	owner, _ := ownerAndStandby()
+	v := &owner.VIPs[0]
+	v.OwnerFailing = true
+	v.RetryInMS = 4200
+	got := ownerFailingFinding(owner, v).Advice
+	if want := "started again in 5s, or at once by `quorate rerun web`"; !strings.Contains(got, want) {
+		t.Errorf("advice for a failed service = %q, want it to contain %q", got, want)
+	}
+}
+
 // TestWaitReasonForPendingHook checks that a local hook delays the next stop only if takeovers wait
 // for it.
 func TestWaitReasonForPendingHook(t *testing.T) {

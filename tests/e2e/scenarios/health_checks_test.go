@@ -166,6 +166,21 @@ func TestOwnerOnlyCheck(t *testing.T) {
 		runOn(t, target.Host, target.Binary, "move", "app", target.Name, "--socket", target.Socket)
 		return group(target).Owner == target.Name
 	})
-	waitForService("the repaired service runs", nil)
+	owner := waitForService("the repaired service runs", nil)
+
+	for _, n := range c.Nodes {
+		if n != owner {
+			runOn(t, n.Host, n.Binary, "drain", "--socket", n.Socket)
+		}
+	}
+	waitUntil(t, "the last node notices the crash", eventually.Slack, func() bool {
+		crash(owner)
+		return strings.Contains(group(owner).Problem, "check app: ")
+	})
+	waitForService("the service is restarted in place", nil)
+	waitUntil(t, "the history shows the restart", eventually.Slack, func() bool {
+		_, out := runOn(t, owner.Host, owner.Binary, "events", "--socket", owner.Socket)
+		return strings.Contains(out, "service-restarted")
+	})
 	checkWholeRun(t, c)
 }

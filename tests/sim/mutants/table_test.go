@@ -350,6 +350,11 @@ var mutants = []mutant{
 	},
 	{rule: "await-stop-elsewhere", body: `return 0, true`, test: "./tests/sim TestChainOfMovesAwaitsFirstOwner"},
 	{rule: "await-before-active", body: `return g.preparation.mayBegin`, test: "./tests/sim TestPlannedMoveOrdersHooks"},
+	{
+		rule: "keep-service-only-without-owner",
+		body: `return g.shared.Now < g.unowned.until`,
+		test: "./tests/sim TestUnownedServiceStops",
+	},
 
 	// VRRP routers outside the cluster.
 	{

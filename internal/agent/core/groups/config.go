@@ -35,6 +35,7 @@ func (gs *Groups) OnConfigChanged() {
 		g.service.Configure(g.def.Hooks, gs.shared.State.Document.Hooks)
 	}
 	gs.updateCompanions()
+	gs.updateTogether()
 	gs.table.byAddr = nil
 	gs.healthChecks.setDefinitions(gs.shared.State.Document.Checks)
 	gs.forgetRemovedChecks()

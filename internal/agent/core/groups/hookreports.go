@@ -161,12 +161,15 @@ func (g *group) setHookStatus(v *nodestatus.VIPStatus, now election.Instant) {
 	}
 }
 
-// setStartStatus describes the progress of the group's before_active hook in v.
+// setStartStatus describes the progress of starting the group's service in v.
 func (g *group) setStartStatus(v *nodestatus.VIPStatus, now election.Instant) {
 	v.BeforeActive = g.hasBeforeActive()
 	v.WaitingCode, v.WaitingFor = g.describeStartWait(now)
-	if g.hasStartFailed() {
-		v.StartError = g.startBackoff.failure
+	if g.isStartUnproven() && !g.isAssignedSinceFailure() {
+		v.StartError = g.startError
+	}
+	if at, ok := g.nextAttemptAt(); ok {
+		v.RetryInMS = election.Millis(max(at.Sub(now), time.Millisecond))
 	}
 	a := g.assignment()
 	if g.isOwner() {

@@ -54,6 +54,7 @@ func (gs *Groups) AdvanceServices() {
 func (g *group) notifyState() {
 	rerun := g.notified.rerun
 	g.notified.rerun = 0
+	g.updateUnownedService()
 	if g.lifecycle.phase == active && g.service.Target() == core.HookActive && rerun == 0 { // the common case
 		return
 	}
@@ -75,7 +76,7 @@ func (g *group) notifyState() {
 		in.Reason = g.assignmentReason()
 	}
 	switch target := g.service.Target(); {
-	case in.Hook == "":
+	case in.Hook == "", g.unowned.isRunning():
 	case g.shared.Stopping && in.Hook.IsStop() && target.IsStop(): // the daemon exits when its hooks are done
 	case in.Hook != target:
 		g.service.Enter(in)
@@ -165,42 +166,57 @@ func (g *group) assignmentReason() string {
 // AllHooksFinished reports whether no hook is running or queued on this node.
 func (gs *Groups) AllHooksFinished() bool {
 	for _, g := range gs.table.all() {
-		if !g.service.IsIdle() {
+		if !g.isServiceIdle() {
 			return false
 		}
 	}
 	return true
 }
 
-// RerunHooks runs the hook of the group's current state again at an operator's request, and
-// restarts the group's owner-only health checks. On an owner that is backing off after its
-// before_active hook failed, it ends the backoff instead. It takes effect in the next step.
-func (gs *Groups) RerunHooks(name string) error {
+// isServiceIdle reports whether no hook of the group is running, queued or postponed.
+func (g *group) isServiceIdle() bool { return g.service.IsIdle() && !g.unowned.isRunning() }
+
+// RerunHooks handles an operator's request to run a group's hook again. If the service has failed, it
+// starts the service without waiting for the backoff, and returns the start hook that will run.
+// Otherwise it repeats the hook of the group's current state and restarts the owner-only health checks.
+// It takes effect in the next step.
+func (gs *Groups) RerunHooks(name string) (startHook core.Hook, _ error) {
 	g := gs.table.byName[name]
+	if g == nil || g.lifecycle.deleted {
+		return "", fsm.UnknownGroup(gs.shared.State.Document, name)
+	}
+	if err := g.checkHooksAreIdle(); err != nil {
+		return "", err
+	}
+	if _, hasFailed := g.nextAttemptAt(); hasFailed {
+		g.retryNow()
+		return g.startHook(), nil
+	}
 	node := gs.shared.Self.Name
 	switch {
-	case g == nil || g.lifecycle.deleted:
-		return fsm.UnknownGroup(gs.shared.State.Document, name)
-	case gs.shared.Self.Role == fsm.Witness:
-		return fmt.Errorf("node %s is a witness and runs no hooks", node)
-	case gs.shared.Stopping:
-		return fmt.Errorf("node %s is stopping", node)
-	case g.service.Target() == "":
-		return fmt.Errorf("node %s has just started, and is about to run the hooks of group %s", node, name)
-	case !g.service.IsIdle():
-		return fmt.Errorf("the %s hook of group %s has not finished on %s; retry when it has",
-			g.service.Pending(), name, node)
-	case g.isOwner() && g.isBackingOffFromStart():
-		g.startBackoff.until = 0
-		g.MarkDirty()
-		gs.shared.RenewSoon()
-		return nil
 	case g.lifecycle.isOpen() && g.lifecycle.phase != active:
-		return fmt.Errorf("group %s is still starting on %s; run `quorate status` to see what it waits for", name, node)
+		return "", fmt.Errorf("group %s is still starting on %s; run `quorate status` to see what it waits for", name, node)
 	case !g.hasAnythingToRerun():
-		return fmt.Errorf("group %s has no %s hook, so there is nothing to run on %s", name, g.service.Target(), node)
+		return "", fmt.Errorf("group %s has no %s hook, so there is nothing to run on %s", name, g.service.Target(), node)
 	}
 	g.requestRerun(service.Requested)
+	return "", nil
+}
+
+// checkHooksAreIdle returns an error if this node cannot begin a hook of the group now.
+func (g *group) checkHooksAreIdle() error {
+	node := g.shared.Self.Name
+	switch {
+	case g.shared.Self.Role == fsm.Witness:
+		return fmt.Errorf("node %s is a witness and runs no hooks", node)
+	case g.shared.Stopping:
+		return fmt.Errorf("node %s is stopping", node)
+	case g.service.Target() == "":
+		return fmt.Errorf("node %s has just started, and is about to run the hooks of group %s", node, g.name)
+	case !g.service.IsIdle():
+		return fmt.Errorf("the %s hook of group %s has not finished on %s; retry when it has",
+			g.service.Pending(), g.name, node)
+	}
 	return nil
 }
 

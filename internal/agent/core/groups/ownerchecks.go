@@ -1,49 +1,45 @@
 package groups
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/agent/core/service"
+	"github.com/quorate/quorate/internal/eligibility"
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
-// This file evaluates health checks with owner_only, which test a service that the active hook
-// starts. They run from the end of that hook until the group leaves this node.
-//
-// A standby cannot test such a service, so it would always look eligible, and a service that fails
-// everywhere would move the group from node to node forever. A node that gives up a group after a
-// failure therefore reports itself ineligible for a time that doubles with each failure. Each node
-// keeps this state about itself, so a change of the Raft leader does not reset it.
+// This file evaluates health checks with owner_only, which test a service that a start hook starts.
+// They run from the end of the active hook until the group leaves this node. retry.go handles their
+// failures.
 
-const (
-	// minOwnerCheckBackoff is added to the time that all members need to try the service once.
-	minOwnerCheckBackoff = time.Minute
-	maxOwnerCheckBackoff = time.Hour
-	// ownerCheckStableAfter is how long the service must work for earlier failures to be forgotten.
-	ownerCheckStableAfter = 10 * time.Minute
-	// ownerCheckBlameWindow is how long after a failure the loss of the group is attributed to it.
-	// The health check may recover while the leader is already moving the group.
-	ownerCheckBlameWindow = 10 * time.Second
-)
+// ownerCheckBlameWindow is how long after a failure the loss of the group is attributed to it. The
+// health check may recover while the leader is already moving the group.
+const ownerCheckBlameWindow = 10 * time.Second
 
-// An ownerCheckState tracks the owner-only health checks of one group on this node.
+// An ownerCheckState tracks the owner-only health checks of one group during one run of the service.
 type ownerCheckState struct {
-	running bool // see syncOwnerChecks
-	// When each health check's start period ends, or when it first passed. Nil unless running.
-	startPeriodEnd map[string]election.Instant
-	healthySince   election.Instant // since when all health checks have passed; zero if they do not
+	running      bool                   // see syncOwnerChecks
+	startPeriods map[string]startPeriod // by health check; nil unless running
+	healthySince election.Instant       // since when all health checks have passed; zero if they do not
 
-	failure     nodestatus.Failure // the most recent failure
-	failedCheck string             // the name of the health check in failure
-	failedAt    election.Instant   // when a failure was last seen in this run; zero if never
-	failedEpoch uint64             // the assignment at that time
+	isFailing bool // a health check is failing after its start period
+	// failure is the latest failure in this run. It counts for the backoff only if it ends the run.
+	failure      service.FailedAttempt
+	lastFailedAt election.Instant // when isFailing was last true; zero if never
+	isRestarting bool             // this node is ending the run in order to start another
+}
 
-	failures     int // consecutive runs that ended in a failure
-	backoffUntil election.Instant
-	unproven     bool // a run ended in a failure, and the health checks have not passed since
+// A startPeriod is the time in which the failures of a health check are ignored.
+type startPeriod struct {
+	end    election.Instant
+	passed bool // the health check has passed, which ends the period
 }
 
 // ownerOnlyChecks returns the group's owner-only health checks.
@@ -61,9 +57,6 @@ func (g *group) ownerOnlyChecks() (defs []*fsm.Check) {
 func (g *group) syncOwnerChecks() {
 	s := &g.ownerChecks
 	isActive := g.service.Target() == core.HookActive
-	if isActive {
-		s.backoffUntil = 0
-	}
 	switch {
 	case s.running && !isActive:
 		g.backOffIfBlamed()
@@ -86,45 +79,30 @@ func (g *group) setOwnerChecksRunning(running bool) {
 	for _, def := range g.ownerOnlyChecks() {
 		delete(g.groups.healthChecks.results, def.Name)
 	}
-	s := &g.ownerChecks
-	s.running = running
-	s.startPeriodEnd = nil
-	s.healthySince = 0
-	s.failedAt = 0
+	g.ownerChecks = ownerCheckState{running: running}
 	g.shared.Emit(core.SetOwnerChecks{Group: g.name, Run: running})
 }
 
 // backOffIfBlamed starts the backoff if the group has left because of an owner-only health check.
 func (g *group) backOffIfBlamed() {
 	s := &g.ownerChecks
-	if s.failedAt == 0 || g.shared.Since(s.failedAt) >= ownerCheckBlameWindow {
+	if s.lastFailedAt == 0 || g.shared.Since(s.lastFailedAt) >= ownerCheckBlameWindow {
 		return
 	}
-	s.failures++
-	backoff := g.ownerCheckBackoff(g.ownerOnlyChecks())
-	s.backoffUntil = g.shared.Now.Add(backoff)
-	s.unproven = true
-	g.LogForGroup(core.Warn, "backing off after an owner-only health check failed",
-		"for", backoff, "failures", s.failures)
-	g.shared.RenewSoon()
+	if s.isRestarting { // the backoff has passed while the service was failing, or an operator ended it
+		g.backoff = g.backoff.After(s.failure)
+		g.backoff.Skip()
+		return
+	}
+	g.recordFailure(s.failure)
 }
 
-// ownerCheckBackoff returns how long this node stays ineligible after its latest failure. Even the
-// first backoff outlasts an attempt on every member, so that the group comes to rest.
-func (g *group) ownerCheckBackoff(defs []*fsm.Check) time.Duration {
-	var attempt time.Duration
-	for _, def := range defs {
-		attempt = max(attempt, def.StartPeriod+def.DetectionTime())
+// ownerCheckTime returns how long after the active hook a health check that never passes has failed.
+func (g *group) ownerCheckTime() (longest time.Duration) {
+	for _, def := range g.ownerOnlyChecks() {
+		longest = max(longest, def.StartPeriod+def.DetectionTime())
 	}
-	attempt += g.service.Timeout(core.HookBeforeActive, core.HookActive)
-	first := minOwnerCheckBackoff
-	for _, n := range g.shared.State.Nodes {
-		if n.Role == fsm.Member {
-			first += attempt
-		}
-	}
-	const maxDoublings = 6 // enough to get from the minimum to the maximum
-	return max(first, min(first<<min(g.ownerChecks.failures-1, maxDoublings), maxOwnerCheckBackoff))
+	return longest
 }
 
 // updateOwnerChecks records start periods, failures and recoveries. It runs whenever the group's
@@ -132,92 +110,92 @@ func (g *group) ownerCheckBackoff(defs []*fsm.Check) time.Duration {
 func (g *group) updateOwnerChecks() {
 	s := &g.ownerChecks
 	defs := g.ownerOnlyChecks()
-	if len(defs) == 0 {
+	if len(defs) == 0 || !s.running {
 		*s = ownerCheckState{running: s.running}
 		return
 	}
-	if !s.running {
+	g.updateStartPeriods(defs)
+	failing, isFailing := slicesx.Find(defs, g.hasOwnerCheckFailed)
+	if isFailing {
+		g.onOwnerCheckFailing(failing)
+	}
+	s.isFailing = isFailing
+	if slices.ContainsFunc(defs, func(def *fsm.Check) bool { return !g.groups.healthChecks.results[def.Name].Pass }) {
+		s.healthySince = 0
 		return
 	}
+	s.healthySince = cmp.Or(s.healthySince, g.shared.Now)
+	g.backoff.OnWorking(g.shared.Since(s.healthySince))
+}
+
+// updateStartPeriods begins the start period of each new health check, and ends that of each one that
+// passes.
+func (g *group) updateStartPeriods(defs []*fsm.Check) {
 	now := g.shared.Now
-	allPass := true
-	ends := make(map[string]election.Instant, len(defs))
+	periods := make(map[string]startPeriod, len(defs))
 	for _, def := range defs {
-		end, started := s.startPeriodEnd[def.Name]
+		p, started := g.ownerChecks.startPeriods[def.Name]
 		if !started {
-			end = now.Add(def.StartPeriod)
+			p.end = now.Add(def.StartPeriod)
 		}
-		r, known := g.groups.healthChecks.results[def.Name]
-		if r.Pass {
-			end = min(end, now)
-		} else if known && now >= end {
-			s.failure = checkFailure(r)
-			s.failedCheck = def.Name
-			s.failedAt = now
-			s.failedEpoch = g.assignment().Epoch
+		if g.groups.healthChecks.results[def.Name].Pass {
+			p = startPeriod{end: min(p.end, now), passed: true}
 		}
-		g.wakeIfFuture(end)
-		ends[def.Name] = end
-		allPass = allPass && r.Pass
+		g.wakeIfFuture(p.end)
+		periods[def.Name] = p
 	}
-	s.startPeriodEnd = ends
-	switch {
-	case !allPass:
-		s.healthySince = 0
-	case s.healthySince == 0:
-		s.healthySince = now
-		s.unproven = false
-	case now.Sub(s.healthySince) >= ownerCheckStableAfter:
-		s.failures = 0
+	g.ownerChecks.startPeriods = periods
+}
+
+// hasOwnerCheckFailed reports whether an owner-only health check is failing after its start period. The
+// failure of an unowned service is already on record in the backoff.
+func (g *group) hasOwnerCheckFailed(def *fsm.Check) bool {
+	r, known := g.groups.healthChecks.results[def.Name]
+	p, started := g.ownerChecks.startPeriods[def.Name]
+	return started && known && !r.Pass && g.shared.Now >= p.end && !g.unowned.isRunning()
+}
+
+// onOwnerCheckFailing describes a failure of the service, of which def is the evidence. A failure that
+// continues keeps its time and its cause.
+func (g *group) onOwnerCheckFailing(def *fsm.Check) {
+	s := &g.ownerChecks
+	if !s.isFailing {
+		s.failure = service.FailedAttempt{Cause: service.Crashed, At: g.shared.Now}
+		if !s.startPeriods[def.Name].passed {
+			s.failure.Cause = service.NeverPassed
+			s.failure.Round = time.Duration(g.countAllowedNodes()) * g.ownerCheckTime()
+		}
 	}
+	r := g.groups.healthChecks.results[def.Name]
+	s.failure.Subject = "check " + def.Name
+	s.failure.Detail = nodestatus.Failure{Text: r.Reason, Output: r.Output}
+	s.failure.Epoch = g.lifecycle.confirmedEpoch
+	s.lastFailedAt = g.shared.Now
+}
+
+// countAllowedNodes returns the number of nodes that may be given the group.
+func (g *group) countAllowedNodes() (count int) {
+	for _, n := range g.shared.State.Nodes {
+		if eligibility.IsAllowed(g.shared.State, n, g.def) {
+			count++
+		}
+	}
+	return count
 }
 
 // addOwnerCheckStatus adds the state of one owner-only health check to out.
 func (g *group) addOwnerCheckStatus(out *healthSummary, def *fsm.Check) {
-	r, known := g.groups.healthChecks.results[def.Name]
-	end, started := g.ownerChecks.startPeriodEnd[def.Name]
+	r := g.groups.healthChecks.results[def.Name]
+	p, started := g.ownerChecks.startPeriods[def.Name]
 	switch {
 	case !started && g.lifecycle.phase == active:
 		out.starting = append(out.starting,
 			fmt.Sprintf("the service is starting: check %s runs when the active hook has finished", def.Name))
-	case !started || r.Pass:
-	case g.shared.Now < end:
+	case g.hasOwnerCheckFailed(def):
+		out.addFault("check "+def.Name, checkFailure(r))
+	case started && !r.Pass && g.shared.Now < p.end:
 		out.starting = append(out.starting,
 			fmt.Sprintf("the service is starting: check %s has not passed yet (start_period %s)",
 				def.Name, def.StartPeriod))
-	case known:
-		out.addFault("check "+def.Name, checkFailure(r))
 	}
-}
-
-// addBackoffStatus adds to out that this node is backing off, if it is.
-func (g *group) addBackoffStatus(out *healthSummary) {
-	until := g.ownerChecks.backoffUntil
-	failure := g.ownerChecks.failure
-	name := "check " + g.ownerChecks.failedCheck
-	if g.isBackingOffFromStart() {
-		until = g.startBackoffEnd()
-		name = "the before_active hook"
-		failure = nodestatus.Failure{Text: name + ": " + g.startBackoff.failure}
-	} else if g.shared.Now >= until || g.isRetryingService() {
-		return
-	}
-	left := until.Sub(g.shared.Now).Round(time.Second)
-	backoff := fmt.Sprintf("backing off for another %s after a failure of ", left)
-	failure.Text = backoff + failure.Text
-	out.addFault(backoff+name, failure)
-	out.backingOff = true
-}
-
-// isUnproven reports whether the service failed when this node last ran it.
-func (g *group) isUnproven() bool {
-	checkFailed := g.ownerChecks.unproven && !g.isRetryingService()
-	return checkFailed && !g.lifecycle.isOpen() || g.isStartUnproven()
-}
-
-// isRetryingService reports whether the group was assigned to this node again since the last
-// failure: after the backoff, by an operator, or because no other node is left. The service then
-// gets a full start period.
-func (g *group) isRetryingService() bool {
-	return g.isOwner() && g.assignment().Epoch > g.ownerChecks.failedEpoch
 }

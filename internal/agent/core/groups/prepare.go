@@ -38,7 +38,7 @@ func (g *group) hasBeforeActive() bool { return g.shared.State.Document.HasBefor
 func (g *group) beginPreparing() {
 	g.lifecycle.setPhase(preparing)
 	g.preparation = preparation{since: g.shared.Now, recentOwners: g.shared.State.RecentOwners(g.name)}
-	g.preparation.isRetry = g.startBackoff.failure != "" && g.shared.State.IsDownSince(g.name, g.startBackoff.epoch)
+	g.preparation.isRetry = g.isStartUnproven() && g.shared.State.IsDownSince(g.name, g.backoff.Last.Epoch)
 	g.markInstalling(g.resolved.addrs)
 	g.writeDeadline(g.installed.bound)
 	g.holdOffExternalRouters()
@@ -58,7 +58,7 @@ func (g *group) advancePreparing() {
 		g.onStartFailed(failure.Err)
 		return
 	}
-	g.startBackoff = startBackoff{}
+	g.onStartSucceeded()
 	g.preparation.succeededAt = g.shared.Now
 	g.timings.preparedAt = g.shared.Now
 	g.lifecycle.setPhase(binding)

@@ -242,7 +242,7 @@ func TestFailedBeforeActiveIsRetried(t *testing.T) {
 	}
 	n.finish("backup→before_active", errHook)
 	n.finish("before_active→fault", nil)
-	if err := n.Core.RerunHooks("web"); err != nil {
+	if _, err := n.Core.RerunHooks("web"); err != nil {
 		t.Fatalf("RerunHooks(web) during the backoff = %v, want nil", err)
 	}
 	n.Run(settleTime)

@@ -223,7 +223,7 @@ func TestHookFailuresAreReported(t *testing.T) {
 		t.Errorf("after the active hook failed, the recorded failures are %q and %+v; want %q and the backup hook's",
 			n.State.HookFailure("web"), n.State.StopFailures, errHook)
 	}
-	if err := n.Core.RerunHooks("web"); err != nil {
+	if _, err := n.Core.RerunHooks("web"); err != nil {
 		t.Fatalf("RerunHooks(web) = %v, want nil", err)
 	}
 	n.Run(time.Millisecond)
@@ -243,7 +243,7 @@ func TestLateFailureReportIsWithdrawn(t *testing.T) {
 	n.moveTo(1)
 	n.finish("active→backup", errHook)
 	n.Run(time.Second)
-	if err := n.Core.RerunHooks("web"); err != nil {
+	if _, err := n.Core.RerunHooks("web"); err != nil {
 		t.Fatalf("RerunHooks(web) = %v, want nil", err)
 	}
 	n.Run(time.Millisecond)
@@ -308,13 +308,12 @@ func TestOwnerChecksStartAfterActiveHook(t *testing.T) {
 func TestRerunRestartsOwnerChecks(t *testing.T) {
 	n := newHookedOwner(t, withOwnerOnlyCheck)
 	n.SetCheckResult("app", true)
-	n.SetCheckResult("app", false)
-	if err := n.Core.RerunHooks("web"); err != nil {
+	if _, err := n.Core.RerunHooks("web"); err != nil {
 		t.Fatalf("RerunHooks(web) = %v, want nil", err)
 	}
 	n.Run(time.Millisecond)
 	n.wantOwnerChecks("during the rerun", false)
-	if err := n.Core.RerunHooks("web"); err == nil || !strings.Contains(err.Error(), "has not finished") {
+	if _, err := n.Core.RerunHooks("web"); err == nil || !strings.Contains(err.Error(), "has not finished") {
 		t.Errorf("RerunHooks(web) during a rerun = %v, want an error that says the hook has not finished", err)
 	}
 	n.finish("active→active", nil)
@@ -328,7 +327,7 @@ func TestRerunRestartsOwnerChecks(t *testing.T) {
 func TestRerunIsRefused(t *testing.T) {
 	n := newHookedOwner(t, func(*fsm.Document) {})
 	for group, want := range map[string]string{"web": "has no active hook", "db": "db"} {
-		if err := n.Core.RerunHooks(group); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := n.Core.RerunHooks(group); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("RerunHooks(%s) = %v, want an error containing %q", group, err, want)
 		}
 	}

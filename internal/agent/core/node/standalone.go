@@ -96,7 +96,7 @@ func (s *Standalone) NextWakeup() election.Instant {
 }
 
 // RerunHooks runs a group's hook again at an operator's request. See groups.Groups.RerunHooks.
-func (s *Standalone) RerunHooks(group string) error { return s.groups.RerunHooks(group) }
+func (s *Standalone) RerunHooks(group string) (core.Hook, error) { return s.groups.RerunHooks(group) }
 
 // Abandon immediately releases every group. See [Clustered.Abandon].
 func (s *Standalone) Abandon(now election.Instant) []core.Effect {
