@@ -31,10 +31,12 @@ create) [ "$*" = "network route-table route create --name quorate-10.9.0.200 --a
 --next-hop-type VirtualAppliance --next-hop-ip-address here --resource-group g --route-table-name t" ] && echo here >"$STATE" ;;
 show) cat "$STATE" ;;
 esac`,
-	// Each line of $STATE holds the name, instance and priority of a route.
+	// Each line of $STATE holds the name, instance and priority of a route. TestCloudAddressWithGcloud
+	// covers the routes that the hook must ignore.
 	"gcloud": `case $3 in
 create) ! grep -q "^$4 " "$STATE" && echo "$4 ${10} ${14}" >>"$STATE" ;;
-list) awk 'NF { print $1 "\thttps://compute.example/projects/p/zones/z/instances/" $2 "\t" $3 }' "$STATE" ;;
+list) awk 'NF { print $1 "\thttps://compute.example/projects/p/zones/z/instances/" $2 "\t" $3 \
+	"\t10.9.0.200/32\tdefault\t" }' "$STATE" ;;
 delete) sed -i "/^$4 /d" "$STATE" ;;
 esac`,
 	"hcloud": `[ "$HCLOUD_TOKEN" = secret ] || exit 1
