@@ -10,6 +10,7 @@ key_file: /etc/quorate/cluster.key
 # The timeouts are long, so that a slow command or a busy host does not replace the primary.
 checks:
   # Fails while Redis is down, and after a restart until it has synchronized with the primary.
+  # Also fails on a replica that has long been disconnected from a working primary.
   synced:
     command: [/usr/local/bin/redis-role, is-synced]
     interval: 3s

@@ -321,3 +321,90 @@ func TestRedisPromotesNewestData(t *testing.T) {
 	n2.startRedis(t)
 	wantRefusal("with the last primary down and the others restarted", n2, "may have old data")
 }
+
+// TestRedisEpochGoesBack restarts the primary from an old snapshot, after a promotion whose epoch
+// does not exceed the one in that snapshot. The data of the later promotion must win.
+func TestRedisEpochGoesBack(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	s := newRedisSite(t)
+	n1 := s.hosts[0]
+	n2 := s.hosts[1]
+	for _, tt := range []struct {
+		name      string
+		markOld   string // the command that makes n1 the primary whose snapshot returns
+		nextEpoch int
+	}{
+		{"data of the released script", redisCLI + "REPLICAOF NO ONE && " + redisCLI + "SET quorate:epoch 1207", 5},
+		{"a rebuilt cluster", fmt.Sprintf(redisPromote, 1207), 5},
+		{"an unchanged epoch", fmt.Sprintf(redisPromote, 20), 20},
+	} {
+		n1.run(t, tt.markOld)
+		n1.run(t, redisCLI+"SADD written 'before-"+strconv.Itoa(tt.nextEpoch)+"'")
+		n2.run(t, fmt.Sprintf(redisPromote, tt.nextEpoch))
+		write := strings.ReplaceAll(tt.name, " ", "-")
+		n2.run(t, redisCLI+"SADD written "+write)
+
+		// The old data also gets the higher offset.
+		n1.run(t, redisCLI+"REPLICAOF NO ONE && "+redisCLI+"SET unreplicated "+strings.Repeat("x", 10000))
+		n1.runUntilOK(t, redisCLI+"SAVE")
+		n1.signal(t, "redis", "KILL")
+		n1.startRedis(t)
+
+		n1.run(t, fmt.Sprintf(redisPromote, tt.nextEpoch+1))
+		n1.checkHasWrites(t, "with "+tt.name, []string{"before-" + strconv.Itoa(tt.nextEpoch), write})
+	}
+}
+
+// TestRedisRestartsInPlace runs the stop hook and then before_active on the same host, in the same
+// epoch.
+func TestRedisRestartsInPlace(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	s := newRedisSite(t)
+	n1 := s.hosts[0]
+	restart := func(when string) {
+		t.Helper()
+		n1.run(t, "QUORATE_ADDRESSES=10.0.0.200/24 redis-role demote")
+		n1.run(t, fmt.Sprintf(redisPromote, 7))
+		n1.run(t, "redis-role is-primary && redis-role is-synced")
+		n1.checkHasWrites(t, when, []string{"first"})
+	}
+	n1.run(t, fmt.Sprintf(redisPromote, 7))
+	n1.run(t, redisCLI+"SADD written first")
+	restart("after a restart in place of the only server with data")
+
+	s.hosts[1].run(t, redisCLI+"REPLICAOF 10.0.0.1 6379")
+	s.hosts[1].runUntilOK(t, redisCLI+"SMEMBERS written | grep first")
+	n1.restartRedisEmpty(t)
+	restart("after a restart in place of an empty server")
+}
+
+// TestRedisReplicasLeftBehind breaks the replication. That must be reported while the primary
+// works, and must not keep the replicas from taking over afterwards.
+func TestRedisReplicasLeftBehind(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	s := newRedisSite(t)
+	for _, h := range s.hosts {
+		h.run(t, "sed -i 's/^max_disconnected=.*/max_disconnected=1/' /usr/local/bin/redis-role")
+	}
+	primary := s.startCluster(t)
+	s.wantHealthy(t)
+	replicated := s.awaitReplicas(t, s.hosts...)
+
+	// As with a firewall, the replicas cannot tell that the primary is alive.
+	for _, h := range s.standbys(primary) {
+		undo := must.Get(h.DropFrames(lab.Inbound, "ip saddr "+vip.String()+" tcp sport 6379"))(t)
+		defer func() { must.Do(t, undo()) }()
+		h.run(t, redisCLI+"CLIENT KILL TYPE master")
+	}
+	for _, h := range s.standbys(primary) {
+		h.runUntilOK(t, "quorate status | grep 'does not replicate from the primary'")
+	}
+	primary.runUntilOK(t, "quorate status | grep '^WARNING'")
+
+	// The owner's daemon stays up, so the group moves only to a node whose health checks pass.
+	next := s.replacePrimary(t, "Redis dies on the owner", primary, func() { primary.signal(t, "redis", "KILL") })
+	next.checkHasWrites(t, "after the failover to a disconnected replica", replicated)
+}
