@@ -15,6 +15,7 @@ import (
 
 	"github.com/quorate/quorate/tests/testutil/fakecluster"
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // fakeRemoteShell logs and simulates a command on a host. quorate commands run the real program
@@ -23,6 +24,7 @@ const fakeRemoteShell = `#!/bin/sh
 cd "$(dirname "$0")" || exit 1
 echo "$1: $2" >>log
 case $2 in
+"$INTERRUPTS") kill -TERM $PPID ;;
 *$REFUSED) echo "not allowed here: $2" >&2; exit 1 ;;
 quorate*) exec "$PROGRAM" ${2#quorate} --socket "$SOCKET" ;;
 "systemctl restart quorate") [ "$1" != "$BREAKS" ] || touch "$BROKEN" ;;
@@ -35,27 +37,53 @@ type clusterSetup struct {
 	owners       map[string]string
 	notReady     string // a node that is not ready from the start
 	failsRestart string // a node that is not ready after its restart
-	rejectJSON   bool   // the hosts reject --json, which the script of add7414 did not use
+	stuck        string // a group that only its owner is eligible for
+	drained      string // a node that the operator has drained
+	refused      string // a shell pattern for the end of the commands that fail
+	interrupts   string // a command during which the script gets SIGTERM
+}
+
+// start serves the cluster, and returns a directory with fakeRemoteShell as "run", and the
+// environment for it.
+func (s clusterSetup) start(t *testing.T) (dir string, env []string) {
+	t.Helper()
+	cluster := fakecluster.New(t, s.owners)
+	if s.notReady != "" {
+		cluster.SetNotReady(s.notReady)
+	}
+	if s.stuck != "" {
+		cluster.SetStuck(s.stuck)
+	}
+	if s.drained != "" {
+		must.Do(t, cluster.Drain(t.Context(), s.drained, true, ""))
+	}
+	if s.refused == "" {
+		s.refused = "?nothing"
+	}
+	dir = t.TempDir()
+	must.Do(t, os.WriteFile(filepath.Join(dir, "run"), []byte(fakeRemoteShell), 0o755))
+	return dir, append(os.Environ(), "RUN="+filepath.Join(dir, "run"), "PROGRAM="+cluster.Program,
+		"SOCKET="+cluster.Socket, "BREAKS="+s.failsRestart, "BROKEN="+cluster.BreakFile, "REFUSED="+s.refused,
+		"INTERRUPTS="+s.interrupts)
 }
 
 // readOnlyCommand matches the logged commands that change nothing.
-var readOnlyCommand = regexp.MustCompile(`: quorate (status|members)( --json)?$`)
+var readOnlyCommand = regexp.MustCompile(`: quorate (status|members|explain \w+)( --json)?$`)
 
 // runRollingRestart runs rolling-restart.sh on a fake cluster. It returns the commands with which
 // the script changed something, and the script's output.
 func runRollingRestart(t *testing.T, setup clusterSetup, args ...string) (commands []string, output string, err error) {
 	t.Helper()
-	cluster := fakecluster.New(t, setup.owners)
-	if setup.notReady != "" {
-		cluster.SetNotReady(setup.notReady)
-	}
-	dir := t.TempDir()
-	must.Do(t, os.WriteFile(filepath.Join(dir, "run"), []byte(fakeRemoteShell), 0o755))
+	dir, env := setup.start(t)
 	c := exec.Command("sh", append([]string{"rolling-restart.sh"}, args...)...)
-	c.Env = append(os.Environ(), "RUN="+filepath.Join(dir, "run"), "PROGRAM="+cluster.Program, "SOCKET="+cluster.Socket,
-		"BREAKS="+setup.failsRestart, "BROKEN="+cluster.BreakFile,
-		"REFUSED="+map[bool]string{true: " --json", false: "?nothing"}[setup.rejectJSON])
+	c.Env = env
 	out, err := c.CombinedOutput()
+	return loggedChanges(t, dir), string(out), err
+}
+
+// loggedChanges returns the commands with which fakeRemoteShell in dir has changed something.
+func loggedChanges(t *testing.T, dir string) (commands []string) {
+	t.Helper()
 	log, logErr := os.ReadFile(filepath.Join(dir, "log"))
 	if logErr != nil && !errors.Is(logErr, fs.ErrNotExist) { // there is no log if no command ran
 		t.Fatal(logErr)
@@ -66,7 +94,7 @@ func runRollingRestart(t *testing.T, setup clusterSetup, args ...string) (comman
 			commands = append(commands, line)
 		}
 	}
-	return commands, string(out), err
+	return commands
 }
 
 // restartCommands returns the commands that restart a node that owns no groups.
@@ -86,7 +114,9 @@ func TestRollingRestart(t *testing.T) {
 	}
 	for _, rejectJSON := range []bool{false, true} {
 		setup := newSetup()
-		setup.rejectJSON = rejectJSON
+		if rejectJSON { // the script of add7414 did not use --json, so sudo rules may not allow it
+			setup.refused = " --json"
+		}
 		commands, output, err := runRollingRestart(t, setup, "n1", "n2", "n3")
 		if d := cmp.Diff(want, commands); err != nil || d != "" {
 			t.Errorf("rolling-restart.sh with --json rejected = %v: error %v, want nil; commands (-want +got):\n%s\noutput:\n%s",
@@ -145,6 +175,110 @@ func TestRollingRestartStops(t *testing.T) {
 	if err == nil || commands != nil || !strings.Contains(output, "nothing was restarted") {
 		t.Errorf("n3 is not ready: error %v, ran %q, output %q; want a failure, no changes and \"nothing was restarted\"",
 			err, commands, output)
+	}
+}
+
+// A rollingFailure is a case in which a rolling restart must fail.
+type rollingFailure struct {
+	setup       clusterSetup
+	want        []string // the commands that change something
+	wantOutput  string
+	wantDrained bool // the output says that n1 stays drained
+}
+
+func (f rollingFailure) check(t *testing.T, commands []string, output string, err error) {
+	t.Helper()
+	if err == nil || !strings.Contains(output, f.wantOutput) {
+		t.Errorf("error = %v, want a failure that says %q; output:\n%s", err, f.wantOutput, output)
+	}
+	if got := strings.Contains(output, "n1 stays drained until you run: quorate undrain n1"); got != f.wantDrained {
+		t.Errorf("the output says that n1 stays drained: %t, want %t; output:\n%s", got, f.wantDrained, output)
+	}
+	if d := cmp.Diff(f.want, commands); d != "" {
+		t.Errorf("commands differ (-want +got):\n%s", d)
+	}
+}
+
+// TestRollingRestartReportsDrains checks that no failure leaves a node drained without saying so.
+func TestRollingRestartReportsDrains(t *testing.T) {
+	all := restartCommands("n1")
+	drain, undrain := all[0], all[2]
+	for name, f := range map[string]rollingFailure{
+		"a later node cannot be drained": {
+			setup:      clusterSetup{owners: map[string]string{"db": "n3"}, stuck: "db"},
+			wantOutput: "no other node can take db from n3",
+		},
+		"drain fails": {
+			setup: clusterSetup{refused: " drain n1"},
+			want:  []string{drain, undrain}, wantOutput: "failed to drain n1",
+		},
+		"drain fails on a drained node": {
+			setup: clusterSetup{refused: " drain n1", drained: "n1"},
+			want:  []string{drain}, wantOutput: "failed to drain n1", wantDrained: true,
+		},
+		"drain and undrain fail": {
+			setup: clusterSetup{refused: "drain n1"},
+			want:  []string{drain, undrain}, wantOutput: "failed to drain n1", wantDrained: true,
+		},
+		"restart fails": {
+			setup: clusterSetup{refused: "restart quorate"},
+			want:  all[:2], wantOutput: "failed to restart n1", wantDrained: true,
+		},
+		"undrain fails": {
+			setup: clusterSetup{refused: "undrain n1"},
+			want:  all, wantOutput: "failed to undrain n1", wantDrained: true,
+		},
+		"interrupted": {
+			setup: clusterSetup{interrupts: "systemctl restart quorate"},
+			want:  all[:2], wantDrained: true,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			commands, output, err := runRollingRestart(t, f.setup, "n1", "n2", "n3")
+			f.check(t, commands, output, err)
+		})
+	}
+}
+
+// TestRollingPlaybook runs rolling.yml for n1. The package does not exist, so the playbook fails
+// before it installs or restarts anything on this machine.
+func TestRollingPlaybook(t *testing.T) {
+	tier.Long(t)
+	if _, err := exec.LookPath("ansible-playbook"); err != nil {
+		t.Skip("ansible-playbook is not installed (make needs)")
+	}
+	const drain, undrain = "n1: quorate drain", "n1: quorate undrain"
+	for name, f := range map[string]rollingFailure{
+		"a group cannot move": {
+			setup:      clusterSetup{owners: map[string]string{"db": "n1"}, stuck: "db"},
+			wantOutput: "No other node can take db from n1",
+		},
+		"drain fails": {
+			setup: clusterSetup{owners: map[string]string{"web": "n1"}, refused: " drain"},
+			want:  []string{drain, undrain}, wantOutput: "Failed to drain n1",
+		},
+		"drain fails on a drained node": {
+			setup: clusterSetup{refused: " drain", drained: "n1"},
+			want:  []string{drain}, wantOutput: "Failed to drain n1", wantDrained: true,
+		},
+		"upgrade fails": {
+			want: []string{drain}, wantOutput: "'Check that the package exists' failed", wantDrained: true,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir, env := f.setup.start(t)
+			must.Do(t, os.WriteFile(filepath.Join(dir, "quorate"), []byte("#!/bin/sh\nexec \"$RUN\" n1 \"quorate $*\"\n"), 0o755))
+			must.Do(t, os.WriteFile(filepath.Join(dir, "hosts"), []byte("[quorate]\nn1\n"), 0o644))
+			c := exec.Command("ansible-playbook", "--inventory", filepath.Join(dir, "hosts"), "--connection", "local",
+				"--extra-vars", `{"ansible_become": false, "ansible_python_interpreter": "{{ ansible_playbook_python }}",
+					"quorate_address": "10.0.0.1:7950", "quorate_config": {"cluster": "prod"},
+					"ansible_facts": {"pkg_mgr": "dnf", "architecture": "x86_64"}, "quorate_package": "`+dir+`/missing"}`,
+				"ansible/rolling.yml")
+			c.Env = append(env, "PATH="+dir+":"+os.Getenv("PATH"), "HOME="+dir, "ANSIBLE_GATHERING=explicit",
+				"ANSIBLE_DISPLAY_OK_HOSTS=false") // hides the notice that precedes every drain
+			out, err := c.CombinedOutput()
+			f.check(t, loggedChanges(t, dir), string(out), err)
+		})
 	}
 }
 

@@ -1,3 +1,14 @@
+- name: Check every node before any is changed
+  hosts: quorate
+  become: true
+  gather_facts: false
+  any_errors_fatal: true
+  tasks:
+    - name: Check that this node can be drained
+      ansible.builtin.include_role:
+        name: quorate
+        tasks_from: preflight
+
 - name: Upgrade and restart one node at a time
   hosts: quorate
   become: true

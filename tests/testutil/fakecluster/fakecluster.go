@@ -12,6 +12,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/tests/testutil/background"
@@ -34,6 +35,7 @@ type Cluster struct {
 	owners   map[string]string
 	notReady map[string]bool
 	drained  map[string]bool
+	stuck    map[string]bool
 }
 
 // New serves a fake cluster until the test ends. owners maps each group to its owner.
@@ -47,6 +49,7 @@ func New(t *testing.T, owners map[string]string) *Cluster {
 		owners:    owners,
 		notReady:  map[string]bool{},
 		drained:   map[string]bool{},
+		stuck:     map[string]bool{},
 	}
 	program, err := build()
 	if err == nil {
@@ -74,6 +77,24 @@ func (c *Cluster) SetNotReady(node string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.notReady[node] = true
+}
+
+// SetStuck makes Explain report that only the owner is eligible for a group.
+func (c *Cluster) SetStuck(group string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.stuck[group] = true
+}
+
+// Explain reports which nodes are eligible for a group.
+func (c *Cluster) Explain(_ context.Context, group string) (fsm.Explanation, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	e := fsm.Explanation{Group: group, Owner: c.owners[group]}
+	for _, name := range []string{"n1", "n2", "n3"} {
+		e.Candidates = append(e.Candidates, fsm.Candidate{Name: name, Fit: name == e.Owner || !c.stuck[group]})
+	}
+	return e, nil
 }
 
 // Status returns the status as seen by node n1.

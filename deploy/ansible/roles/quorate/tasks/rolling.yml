@@ -1,33 +1,51 @@
-- name: Wait until all nodes are ready and this one can be stopped safely
-  ansible.builtin.command: quorate status --json
-  register: quorate_status
-  changed_when: false
-  check_mode: false
-  until: >-
-    quorate_status is succeeded and (quorate_status.stdout | from_json).wait is not defined and
-    (quorate_status.stdout | from_json).members | selectattr('alive') | selectattr('ready') | list | length >= quorate_nodes | length
-  retries: 60
-  delay: 1
+- name: Wait for a healthy cluster
+  ansible.builtin.include_tasks: stoppable.yml
 
-- name: Drain this node
-  ansible.builtin.command: quorate drain
-  changed_when: true
+# No rescue section runs if the host becomes unreachable or the playbook is interrupted.
+- name: Announce the drain
+  ansible.builtin.debug:
+    msg: "If the playbook is cut off now, {{ quorate_drained_notice }}"
 
-- name: Upgrade quorate
-  ansible.builtin.include_tasks: install.yml
+- name: Drain this node, or undo the attempt
+  block:
+    - name: Drain this node
+      ansible.builtin.command: quorate drain
+      changed_when: true
+  rescue:
+    - name: Undrain this node, unless it was drained before
+      ansible.builtin.command: quorate undrain
+      register: quorate_undrained
+      changed_when: true
+      failed_when: false
+      when: quorate_node not in (quorate_status.stdout | from_json).members | selectattr('drained') | map(attribute='name')
 
-- name: Write the configuration
-  ansible.builtin.include_tasks: configure.yml
+    - name: Stop after a failed drain
+      ansible.builtin.fail:
+        msg: >-
+          Failed to drain {{ quorate_node }} (see above); it was not restarted.
+          {{ '' if quorate_undrained.rc | default(1) == 0 else quorate_drained_notice }}
 
-- name: Restart quorate
-  ansible.builtin.systemd:
-    name: quorate
-    daemon_reload: true
-    state: restarted
+- name: Upgrade and restart the drained node
+  block:
+    - name: Upgrade quorate
+      ansible.builtin.include_tasks: install.yml
 
-- name: Wait until this node is ready
-  ansible.builtin.include_tasks: ready.yml
+    - name: Write the configuration
+      ansible.builtin.include_tasks: configure.yml
 
-- name: Undrain this node
-  ansible.builtin.command: quorate undrain
-  changed_when: true
+    - name: Restart quorate
+      ansible.builtin.systemd:
+        name: quorate
+        daemon_reload: true
+        state: restarted
+
+    - name: Wait until this node is ready
+      ansible.builtin.include_tasks: ready.yml
+
+    - name: Undrain this node
+      ansible.builtin.command: quorate undrain
+      changed_when: true
+  rescue:
+    - name: Stop with this node drained
+      ansible.builtin.fail:
+        msg: "The task '{{ ansible_failed_task.name }}' failed (see above). {{ quorate_drained_notice }}"

@@ -7,6 +7,10 @@ quorate_file: >-
 
 quorate_runs: "{{ ansible_facts.services['quorate.service'].state | default('') == 'running' }}"
 
+# The name under which the daemon runs. stoppable.yml registers quorate_status.
+quorate_node: "{{ (quorate_status.stdout | from_json).node }}"
+quorate_drained_notice: "{{ quorate_node }} stays drained until you run: quorate undrain {{ quorate_node }}"
+
 # The file to install and its destination. In a directory of packages, pick the one for this host.
 quorate_pattern: >-
   {{ 'quorate_*_' ~ quorate_dpkg_architecture.stdout ~ '.deb' if ansible_facts.pkg_mgr == 'apt'
