@@ -3,6 +3,7 @@ package sim
 import (
 	"time"
 
+	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/tests/sim/raftmodel"
 )
@@ -57,7 +58,12 @@ func (o *serviceOracle) runHook(h *host, run core.RunHook) hookBehavior {
 		return b
 	}
 	o.trackStop(g, h)
-	g.processes[h.i].stop()
+	p := &g.processes[h.i]
+	a := o.newestState().Assignments[g.Name]
+	if followsPartner := a.Owner != h.node.ID && a.Reason == fsm.ReasonAffinity; followsPartner && p.readyAt != 0 {
+		p.failedAttempts = 0 // the attempt was cut short before it could fail
+	}
+	p.stop()
 	return b
 }
 
@@ -98,12 +104,12 @@ func (o *serviceOracle) crashService(g *watchedService) {
 		return
 	}
 	wasStable := g.workedFor >= stableUptime
-	o.begin("service %s crashes on n%d after %v", g.Name, h.i+1, g.workedFor)
-	g.processes[h.i].stop()
-	g.crashedWhenStable = wasStable
 	if !wasStable {
 		g.trackFailure(o.now, true)
 	}
+	o.begin("service %s crashes on n%d after %v", g.Name, h.i+1, g.workedFor)
+	g.processes[h.i].stop()
+	g.crashedWhenStable = wasStable
 }
 
 // breakService gives one service a lasting fault on some hosts or on all, and may crash it.
@@ -118,6 +124,9 @@ func (o *serviceOracle) breakService() {
 	case !g.hasOwnerCheck():
 		fault = []serviceFault{startFails, startHangs}[o.rand.IntN(2)]
 	}
+	if fault == stalls {
+		g.trackFailure(o.now, true)
+	}
 	everywhere := o.rand.IntN(2) == 0
 	for _, h := range o.members() {
 		if everywhere || o.rand.IntN(2) == 0 {
@@ -125,9 +134,7 @@ func (o *serviceOracle) breakService() {
 			g.processes[h.i].fault = fault
 		}
 	}
-	if fault == stalls {
-		g.trackFailure(o.now, true)
-	} else if o.rand.IntN(4) > 0 {
+	if fault != stalls && o.rand.IntN(4) > 0 {
 		o.crashService(g)
 	}
 }

@@ -44,11 +44,14 @@ type watchedService struct {
 	holder    *host         // at the last step, or nil
 	workedFor time.Duration // how long the service has worked behind the VIP on holder
 	downFor   time.Duration // the avoidable downtime in the current state
-	// When the first failure occurred, and the first that may lengthen the delay beyond a minute since
-	// the service was last stable. Zero if there was none.
-	failedAt, escalatedAt time.Duration
-	crashedWhenStable     bool  // the current state began with the crash of a stable service
-	stoppedWithoutCause   *host // has stopped the service, and must not be the next to serve the group
+	// When the first failure occurred, and the first since the service was last stable. Zero if none has.
+	failedAt, unstableAt time.Duration
+	// The time from unstableAt to the last failure that may lengthen the delay beyond a minute, and its
+	// value when the current state began.
+	escalation, escalationAtBegin time.Duration
+
+	crashedWhenStable   bool  // the current state began with the crash of a stable service
+	stoppedWithoutCause *host // has stopped the service, and must not be the next to serve the group
 }
 
 func (g *watchedService) hasStartHook() bool {
@@ -108,14 +111,11 @@ const (
 	stableUptime = time.Minute + serviceHookTimeout + ownerStartPeriod + 2*ownerCheckDetection
 )
 
-// retryLimit returns how long the cluster may need to reach a host on which the service starts. The
-// failures that can lengthen the delay began at since, which is zero if there were none. The delay
-// only doubles, so it is at most twice as long as those failures had lasted when the state began.
-func (o *serviceOracle) retryLimit(since time.Duration) time.Duration {
-	delay := maxStartRetryDelay
-	if since != 0 {
-		delay = min(max(delay, 2*(o.began-since)), maxRetryDelay)
-	}
+// retryLimit returns how long the cluster may need to reach a host on which the service starts, after
+// failures that can lengthen the delay have lasted for failingFor. The delay only doubles, so it is at
+// most twice as long as that.
+func (o *serviceOracle) retryLimit(failingFor time.Duration) time.Duration {
+	delay := min(max(maxStartRetryDelay, 2*failingFor), maxRetryDelay)
 	attempt := o.startTime() + serviceHookTimeout + max(ownerStartPeriod, maxCrashLoopUptime) + ownerCheckDetection
 	return o.failoverTime() + ownerCheckDetection + delay + time.Duration(len(o.members()))*attempt
 }
@@ -125,7 +125,7 @@ func (o *serviceOracle) downtimeLimit(g *watchedService) time.Duration {
 	if g.crashedWhenStable && o.quietAt <= o.began && !slices.ContainsFunc(o.groups, (*watchedService).hasFault) {
 		return ownerCheckDetection + crashRetryDelay + o.startTime()
 	}
-	return o.retryLimit(g.escalatedAt)
+	return o.retryLimit(g.escalationAtBegin)
 }
 
 // startTime returns the longest time for a move or a restart in place whose hooks succeed.
@@ -144,6 +144,7 @@ func (o *serviceOracle) begin(format string, args ...any) {
 	o.splitFor = 0
 	for _, g := range o.groups {
 		g.downFor = 0
+		g.escalationAtBegin = g.escalation
 		g.crashedWhenStable = false
 		for i := range g.processes {
 			g.processes[i].failedAttempts = 0
@@ -208,7 +209,8 @@ func (o *serviceOracle) trackHolder(g *watchedService) {
 		o.tracef("SERVICE n%d %s works behind the VIP", holder.i+1, g.Name)
 	}
 	if g.workedFor >= stableUptime {
-		g.escalatedAt = 0
+		g.unstableAt = 0
+		g.escalation = 0
 	}
 }
 
@@ -241,7 +243,7 @@ func (o *serviceOracle) checkTogether() bool {
 	var limit time.Duration
 	var where []string
 	for _, g := range o.together {
-		limit = max(limit, o.retryLimit(g.failedAt))
+		limit = max(limit, o.retryLimit(o.began-cmp.Or(g.failedAt, o.began)))
 	}
 	if o.splitFor <= limit {
 		return false
@@ -299,8 +301,9 @@ func (o *serviceOracle) checkRestartInPlace(g *watchedService) {
 func (g *watchedService) trackFailure(now time.Duration, escalates bool) {
 	now = max(now, 1) // zero means none
 	g.failedAt = cmp.Or(g.failedAt, now)
+	g.unstableAt = cmp.Or(g.unstableAt, now)
 	if escalates {
-		g.escalatedAt = cmp.Or(g.escalatedAt, now)
+		g.escalation = now - g.unstableAt
 	}
 }
 

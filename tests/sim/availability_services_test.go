@@ -162,7 +162,8 @@ func (o *serviceOracle) playEpisode() {
 		o.judge()
 	case 2: // a fault lasts for many attempts
 		o.breakService()
-		o.pass(o.randomDuration(0, 2*time.Minute))
+		longest := []time.Duration{1, 1, 2, 2, 2, 10}[o.rand.IntN(6)] * time.Minute
+		o.pass(o.randomDuration(0, longest))
 		o.repairServices()
 		o.judge()
 	default:
