@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // TestServiceAvailability applies the serviceOracle to services that crash and hooks that fail for
@@ -16,6 +17,38 @@ func TestServiceAvailability(t *testing.T) {
 		o := newServiceOracle(randomServiceSetup(r), r, seed, trace)
 		defer o.Close()
 		o.play()
+		return &Chaos{World: o.World}
+	})
+}
+
+// TestGroupsReuniteAfterFailureEverywhere lets a service stall on both hosts, of which only n1 is
+// eligible for its partner. The attempts on n1 interrupt no working service, so they must not lengthen
+// the delay before the groups reunite there.
+func TestGroupsReuniteAfterFailureEverywhere(t *testing.T) {
+	manyRuns(t, tier.Size(6, 32), func(seed uint64, trace bool) *Chaos {
+		argv := serviceParts[:1]
+		s := serviceSetup{hosts: numVoters, witness: true, lease: 3 * time.Second, doc: makeDocument(5*time.Second, 2)}
+		web, db := &s.doc.Groups[0], &s.doc.Groups[1]
+		web.VRRP = fsm.VRRP{}
+		web.Hooks = fsm.Hooks{Active: argv, Backup: argv, Fault: argv, Timeout: serviceHookTimeout}
+		web.WhenAllFail = fsm.AllFailRelease
+		s.addOwnerCheck(web)
+		db.VRRP = fsm.VRRP{}
+		db.Together = []string{web.Name}
+		db.Checks = []string{serviceCheck}
+		s.doc.Checks = append(s.doc.Checks, everySecond(serviceCheck))
+
+		o := newServiceOracle(s, rand.New(rand.NewPCG(seed, 16)), seed, trace)
+		defer o.Close()
+		o.judge()
+		o.begin("web stalls everywhere, and the ordinary health check of n2 fails")
+		for _, h := range o.members() {
+			o.groups[0].processes[h.i].fault = stalls
+		}
+		o.hosts[1].reportHealth(false)
+		o.pass(o.randomDuration(time.Minute, 3*time.Minute))
+		o.repairServices()
+		o.judge()
 		return &Chaos{World: o.World}
 	})
 }
@@ -95,11 +128,7 @@ func (s *serviceSetup) addGroup(r *rand.Rand, g fsm.Group, hasStartHook bool) {
 		hasOwnerCheck = r.IntN(5) > 0
 	}
 	if hasOwnerCheck {
-		check := everySecond(ownerCheckName(g.Name))
-		check.OwnerOnly = true
-		check.StartPeriod = ownerStartPeriod
-		s.doc.Checks = append(s.doc.Checks, check)
-		g.Checks = append(g.Checks, check.Name)
+		s.addOwnerCheck(&g)
 	}
 	if r.IntN(2) == 0 {
 		g.Checks = append(g.Checks, serviceCheck)
@@ -108,6 +137,14 @@ func (s *serviceSetup) addGroup(r *rand.Rand, g fsm.Group, hasStartHook bool) {
 		g.WhenAllFail = fsm.AllFailRelease
 	}
 	s.doc.Groups = append(s.doc.Groups, g)
+}
+
+func (s *serviceSetup) addOwnerCheck(g *fsm.Group) {
+	check := everySecond(ownerCheckName(g.Name))
+	check.OwnerOnly = true
+	check.StartPeriod = ownerStartPeriod
+	s.doc.Checks = append(s.doc.Checks, check)
+	g.Checks = append(g.Checks, check.Name)
 }
 
 func everySecond(name string) fsm.Check {

@@ -141,6 +141,8 @@ func (g *group) updateBackoff() {
 		// An owner that is still starting is spared too, but has no working service yet.
 		if r, _ := g.ownerReport(); r.Phase == election.PhaseServing && g.wouldInterruptOwner() {
 			b.OnWouldInterrupt(g.shared.Now)
+		} else if g.assignment().Owner.IsZero() {
+			b.OnNoOwner()
 		}
 	}
 	g.wakeIfFuture(g.backoffEnd())

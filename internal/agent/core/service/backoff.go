@@ -117,6 +117,9 @@ func (b *Backoff) Skip() { b.until = 0 }
 // OnWouldInterrupt records that the next attempt would interrupt a working service.
 func (b *Backoff) OnWouldInterrupt(now election.Instant) { b.wouldInterruptAt = now }
 
+// OnNoOwner records that the group has no owner, so that the next attempt interrupts nothing.
+func (b *Backoff) OnNoOwner() { b.wouldInterruptAt = 0 }
+
 // OnWorking records that the service has worked on this node for the given time. A service that has
 // only just started may yet crash, or may turn out to have interrupted a better one.
 func (b *Backoff) OnWorking(d time.Duration) {
