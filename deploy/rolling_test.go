@@ -2,6 +2,7 @@ package deploy
 
 import (
 	"errors"
+	"slices"
 
 	"io/fs"
 	"os"
@@ -238,6 +239,21 @@ func TestRollingRestartReportsDrains(t *testing.T) {
 			f.check(t, commands, output, err)
 		})
 	}
+}
+
+// A run that has failed leaves a node drained, which may be the only standby of a group. The next run must
+// go ahead if it includes that node.
+func TestRollingRestartResumes(t *testing.T) {
+	newSetup := func() clusterSetup {
+		return clusterSetup{owners: map[string]string{"db": "n2"}, stuck: "db", drained: "n1"}
+	}
+	commands, output, _ := runRollingRestart(t, newSetup(), "n1", "n2")
+	if want := restartCommands("n1"); len(commands) < len(want) || !slices.Equal(commands[:len(want)], want) {
+		t.Errorf("commands of a run with the drained node = %q, want them to begin with %q; output:\n%s",
+			commands, want, output)
+	}
+	commands, output, err := runRollingRestart(t, newSetup(), "n2", "n3")
+	rollingFailure{wantOutput: "no other node can take db from n2"}.check(t, commands, output, err)
 }
 
 // TestRollingPlaybook runs rolling.yml for n1. The package does not exist, so the playbook fails

@@ -9,9 +9,19 @@
   changed_when: false
   check_mode: false
 
+# A node that this run will undrain counts as eligible, so that a run that has failed can be repeated.
 - name: Check that each group can move
+  vars:
+    quorate_others: "{{ (item.stdout | from_json).candidates | rejectattr('name', '==', quorate_node) | list }}"
+    quorate_drained: "{{ (quorate_status.stdout | from_json).members | selectattr('drained') | map(attribute='name') | list }}"
+    quorate_in_play: >-
+      {{ ansible_play_hosts | map('extract', hostvars, ['quorate_status', 'stdout']) | map('from_json') |
+      map(attribute='node') | list }}
+    quorate_returning: "{{ [] if 'other-role' in item.stdout else quorate_drained | intersect(quorate_in_play) }}"
   ansible.builtin.assert:
-    that: (item.stdout | from_json).candidates | selectattr('fit') | rejectattr('name', '==', quorate_node) | list | length > 0
+    that: >-
+      quorate_others | selectattr('fit') | list | length > 0 or
+      quorate_others | selectattr('name', 'in', quorate_returning) | list | length > 0
     fail_msg: >-
       No other node can take {{ item.item }} from {{ quorate_node }}, so a restart would take it down: run quorate explain
       {{ item.item }} for the reason. If {{ quorate_node }} is a database primary, leave it out with --limit, switch the
