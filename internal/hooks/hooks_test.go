@@ -223,3 +223,24 @@ func TestManyGroups(t *testing.T) {
 		t.Errorf("after all results, %d hooks have run and IsBusy() = %t; want %d and false", got, r.IsBusy(), groups)
 	}
 }
+
+// Notifications that fill all of their slots do not delay a hook, not even one of the same group.
+func TestNotificationsDelayNoHook(t *testing.T) {
+	r, rec := newRunner(t)
+	release := filepath.Join(rec.dir, "release")
+	for i := range core.MaxRunningHooks {
+		h := activeHook(fmt.Sprint("group", i), rec.argv(`echo mail >>$OUT; until [ -e `+release+` ]; do sleep 0.2; done`))
+		h.IsNotification = true
+		r.Start(h)
+	}
+	rec.await(t, core.MaxRunningHooks)
+	h := activeHook("group0", rec.echo("own"))
+	h.Gen = 77
+	r.Start(h)
+	if got := rec.result(t); got.Gen != h.Gen || got.Err != nil {
+		t.Errorf("first result = %+v, want the success of the hook with Gen %d", got, h.Gen)
+	}
+	if err := os.WriteFile(release, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+}

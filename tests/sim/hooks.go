@@ -236,6 +236,10 @@ type servicesPort struct{ *process }
 func (p servicesPort) RunHook(run core.RunHook) {
 	m := p.w.services
 	s := m.service(p.host, run.Group)
+	if run.IsNotification {
+		m.runNotification(s, run)
+		return
+	}
 	m.checkRequest(s, run)
 	s.daemon.programs = append(s.daemon.programs, run)
 	if len(s.daemon.programs) == 1 {

@@ -218,6 +218,7 @@ func (m *hookModel) afterIteration(h *host) {
 			s.unreportedAt = m.w.now
 		}
 		s.updateMayServe()
+		m.dropClusterWidePart(s)
 		m.checkStopFollows(s)
 		m.checkBackupIsHeldOff(s)
 	}

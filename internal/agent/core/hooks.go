@@ -3,9 +3,12 @@ package core
 import (
 	"net/netip"
 	"time"
+
+	"github.com/quorate/quorate/fsm"
 )
 
-// MaxRunningHooks is the maximum number of hook programs that run concurrently on a node.
+// MaxRunningHooks is the maximum number of hook programs that run concurrently on a node. The same
+// number of notifications may run in addition.
 const MaxRunningHooks = 32
 
 // A Hook names a hook by its configuration key. The name is also the state that the hook's programs
@@ -25,6 +28,12 @@ func (h Hook) IsStart() bool { return h == HookBeforeActive || h == HookActive }
 // IsStop reports whether the hook stops the group's service.
 func (h Hook) IsStop() bool { return h == HookBackup || h == HookFault }
 
+// AreNotifications reports whether the cluster-wide hooks are only notifications for a group. That
+// is so if the group's own hooks start and stop its service, and the cluster-wide ones start none.
+func AreNotifications(own, clusterWide fsm.Hooks) bool {
+	return len(own.BeforeActive) > 0 && len(own.Backup) > 0 && len(clusterWide.BeforeActive) == 0
+}
+
 // A HookInput describes to a hook program why it runs.
 type HookInput struct {
 	Hook Hook
@@ -40,13 +49,16 @@ type HookInput struct {
 type (
 	// RunHook is the effect that runs one hook program, and kills it after Timeout. The result is a
 	// HookFinished event. The core waits for that result before it runs the group's next program,
-	// except in an abrupt shutdown. The programs of a group must then run in order.
+	// except in an abrupt shutdown. The programs of a group must then run in order. A group's
+	// notifications form a second such sequence, which is independent of the first.
 	RunHook struct {
 		isEffect
 		Group   string
 		Gen     uint64
 		Argv    []string `secret:"arguments"`
 		Timeout time.Duration
+		// IsNotification is true if the program has no effect on the service. See AreNotifications.
+		IsNotification bool
 		HookInput
 	}
 	// HookFinished is the event that reports the result of RunHook. Err contains neither the

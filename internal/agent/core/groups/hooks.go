@@ -173,8 +173,8 @@ func (gs *Groups) AllHooksFinished() bool {
 	return true
 }
 
-// isServiceIdle reports whether no hook of the group is running, queued or postponed.
-func (g *group) isServiceIdle() bool { return g.service.IsIdle() && !g.unowned.isRunning() }
+// isServiceIdle reports whether no hook or notification of the group is running, queued or postponed.
+func (g *group) isServiceIdle() bool { return g.service.IsQuiet() && !g.unowned.isRunning() }
 
 // RerunHooks handles an operator's request to run a group's hook again. If the service has failed, it
 // starts the service without waiting for the backoff, and returns the start hook that will run.
@@ -224,7 +224,8 @@ func (g *group) checkHooksAreIdle() error {
 // failure.
 func (g *group) hasAnythingToRerun() bool {
 	hasOwnerChecks := g.ownerChecks.running && len(g.ownerOnlyChecks()) > 0
-	return hasOwnerChecks || g.service.Has(g.service.Target()) || g.service.Failure().Hook != ""
+	hasProgram := g.service.Has(g.service.Target()) || g.service.HasNotification(g.service.Target())
+	return hasOwnerChecks || hasProgram || g.service.Failure().Hook != ""
 }
 
 // requestRerun makes the hook of the group's current state run again, if its settings allow that.

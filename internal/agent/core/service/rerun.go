@@ -73,19 +73,21 @@ func (m *Machine) rerun(in core.HookInput, trigger Trigger, due sourceSet) {
 func (m *Machine) Configure(own, clusterWide fsm.Hooks) {
 	before := m.hooks
 	m.hooks = [numSources]fsm.Hooks{own, clusterWide}
+	m.notifies = core.AreNotifications(own, clusterWide)
 	for source, h := range m.hooks {
 		// The next owner's before_active hook relies on a stop, whichever state the group leaves for.
 		if len(h.Fault) == 0 && m.Has(core.HookBeforeActive) {
 			m.hooks[source].Fault = h.Backup
 		}
 	}
+	m.configureNotifier()
 	var changed sourceSet
 	for source, f := range m.failures {
 		old := before[source]
 		h := m.hooks[source]
 		switch {
 		case f.Hook == "":
-		case len(argv(h, f.Hook)) == 0:
+		case !m.hasProgram(source, f.Hook):
 			m.failures[source] = Failure{}
 			m.finished++
 		case !slices.Equal(argv(old, f.Hook), argv(h, f.Hook)), old.Timeout != h.Timeout, old.Retries != h.Retries:

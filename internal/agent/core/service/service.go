@@ -12,6 +12,8 @@
 //  2. A start hook (before_active or active) begins only while the node holds the group. If the
 //     group leaves first, the hook is skipped.
 //  3. A stop hook (backup or fault) runs whenever the group has left, even if it has returned since.
+//
+// Cluster-wide hooks that are only notifications follow the same rules in a sequence of their own.
 package service
 
 import (
@@ -48,10 +50,18 @@ type Machine struct {
 	failures [numSources]Failure
 	retryAt  election.Instant // when to retry a failed active hook; zero if never
 	finished uint64           // the number of steps that have finished
+
+	notifies   bool     // the cluster-wide hooks are only notifications
+	notifier   *Machine // runs them; nil until the group has had any
+	isNotifier bool     // this Machine is the notifier of another
 }
 
 // Each hook has up to two programs, which run in this order: the group's own and the cluster-wide one.
-const numSources = 2
+const (
+	ownSource = iota
+	clusterWideSource
+	numSources
+)
 
 // A Failure describes the failure of a hook program. The zero Failure stands for success.
 type Failure struct {
@@ -142,12 +152,19 @@ func (m *Machine) Pending() core.Hook {
 	return ""
 }
 
-// IsIdle reports whether no hook is running or queued.
+// IsIdle reports whether no hook is running or queued. Like the other methods that describe the
+// service, it ignores notifications.
 func (m *Machine) IsIdle() bool { return m.Pending() == "" }
 
 // Has reports whether a program is configured for the hook.
 func (m *Machine) Has(hook core.Hook) bool {
-	return slices.ContainsFunc(m.hooks[:], func(h fsm.Hooks) bool { return len(argv(h, hook)) > 0 })
+	return m.hasProgram(ownSource, hook) || m.hasProgram(clusterWideSource, hook)
+}
+
+// hasProgram reports whether a source has a program for the hook that acts on the service.
+func (m *Machine) hasProgram(source int, hook core.Hook) bool {
+	isNotification := m.notifies && source == clusterWideSource
+	return !isNotification && len(argv(m.hooks[source], hook)) > 0
 }
 
 // HasAny reports whether a program is configured for any hook.
@@ -156,8 +173,8 @@ func (m *Machine) HasAny() bool { return slices.ContainsFunc(m.hooks[:], fsm.Hoo
 // Timeout returns how long the programs of the given hooks may run in total.
 func (m *Machine) Timeout(hooks ...core.Hook) (total time.Duration) {
 	for _, hook := range hooks {
-		for _, h := range m.hooks {
-			if len(argv(h, hook)) > 0 {
+		for source, h := range m.hooks {
+			if m.hasProgram(source, hook) {
 				total += h.Timeout
 			}
 		}

@@ -32,11 +32,12 @@ func allHooks(program string) fsm.Hooks {
 // A driver plays the parts of the group and of the runner for one Machine.
 type driver struct {
 	*Machine
-	t       *testing.T
-	running *core.RunHook // the program that has yet to finish
-	begun   []string      // "PROGRAM PREVIOUS→HOOK" for each program since the last call of wantBegun
-	reruns  []string      // the logged reason of each rerun
-	wakeAt  election.Instant
+	t            *testing.T
+	running      *core.RunHook // the program that has yet to finish
+	notification *core.RunHook // the same for notifications
+	begun        []string      // "PROGRAM PREVIOUS→HOOK" for each program since the last call of wantBegun
+	reruns       []string      // the logged reason of each rerun
+	wakeAt       election.Instant
 }
 
 func newDriver(t *testing.T, own, clusterWide fsm.Hooks) *driver {
@@ -59,7 +60,11 @@ func (d *driver) collect() {
 	for _, e := range d.shared.Effects {
 		switch e := e.(type) {
 		case core.RunHook:
-			d.running = &e
+			if e.IsNotification {
+				d.notification = &e
+			} else {
+				d.running = &e
+			}
 			d.begun = append(d.begun, fmt.Sprintf("%s %s→%s", e.Argv[0], e.Previous, e.Hook))
 		case core.Log:
 			if i := slices.Index(e.Args, any("reason")); i >= 0 {

@@ -9,6 +9,15 @@ type Slots struct {
 	used      int
 	waiting   []string // the groups that wait for a slot, oldest first
 	isWaiting map[string]bool
+	// Notifications have separate slots, so that those that hang cannot delay a service.
+	notifications *Slots
+}
+
+func (s *Slots) forNotifications() *Slots {
+	if s.notifications == nil {
+		s.notifications = &Slots{}
+	}
+	return s.notifications
 }
 
 // acquire takes a slot for a program of the group. If none is free, the group joins the wait list.
@@ -37,6 +46,9 @@ func (s *Slots) TakeWaiting() []string {
 	s.waiting = s.waiting[n:]
 	for _, group := range groups {
 		delete(s.isWaiting, group)
+	}
+	if s.notifications != nil {
+		groups = append(groups, s.notifications.TakeWaiting()...)
 	}
 	return groups
 }

@@ -60,6 +60,11 @@ func (m *Machine) enqueue(s step) {
 // Advance begins the next program if one is due and none is running. holdsGroup says whether this
 // node holds the group at this instant. Advance returns when it must be called again, or zero.
 func (m *Machine) Advance(holdsGroup bool) (wakeAt election.Instant) {
+	wakeAt = m.advanceSteps(holdsGroup)
+	return core.Earliest(wakeAt, m.advanceNotifier(holdsGroup))
+}
+
+func (m *Machine) advanceSteps(holdsGroup bool) (wakeAt election.Instant) {
 	m.queueRetryIfDue()
 	for {
 		s := m.nextStep()
@@ -104,8 +109,8 @@ func (m *Machine) nextStep() *step {
 
 // nextSource returns the source of the next program of a step, if it has one.
 func (m *Machine) nextSource(s *step) (source int, ok bool) {
-	for source, h := range m.hooks {
-		if s.due[source] && len(argv(h, s.input.Hook)) > 0 {
+	for source, isDue := range s.due {
+		if isDue && m.hasProgram(source, s.input.Hook) {
 			return source, true
 		}
 	}
@@ -141,16 +146,20 @@ func (m *Machine) runProgram(source int) {
 	s.gen = m.shared.NextGen()
 	h := m.hooks[source]
 	m.shared.Emit(core.RunHook{
-		Group:     m.group,
-		Gen:       s.gen,
-		Argv:      argv(h, s.input.Hook),
-		Timeout:   h.Timeout,
-		HookInput: s.input,
+		Group:          m.group,
+		Gen:            s.gen,
+		Argv:           argv(h, s.input.Hook),
+		Timeout:        h.Timeout,
+		HookInput:      s.input,
+		IsNotification: m.isNotifier,
 	})
 }
 
 // OnFinished handles the result of a program. The caller must call Advance afterwards.
 func (m *Machine) OnFinished(ev core.HookFinished) {
+	if m.notifier != nil {
+		m.notifier.OnFinished(ev)
+	}
 	s := m.current
 	if s == nil || s.gen != ev.Gen {
 		return
@@ -189,6 +198,7 @@ func (m *Machine) finishStep() {
 		m.settled = true
 		m.scheduleRetry(s)
 	}
+	m.notify(s)
 }
 
 // Abandon is called when the process is about to exit, and will handle no more results. It requests
@@ -201,8 +211,12 @@ func (m *Machine) Abandon() {
 		source, hasProgram := m.nextSource(m.current)
 		if hasProgram && m.current.input.Hook.IsStop() {
 			m.runProgram(source)
-		} else {
-			m.current = nil
+			continue
 		}
+		m.notify(m.current)
+		m.current = nil
+	}
+	if m.notifier != nil {
+		m.notifier.Abandon()
 	}
 }
