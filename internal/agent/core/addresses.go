@@ -108,6 +108,13 @@ func PartitionAddrs(addrs []vipctl.Address, def fsm.Group) (kept, removed []vipc
 	return kept, removed
 }
 
+// SameAttachment reports whether two definitions of a group attach its VIPs to the network in the
+// same way. Only then can an owner keep serving some VIPs while others are added or removed.
+func SameAttachment(a, b *fsm.Group) bool {
+	return a.Interface == b.Interface && a.UsesBGP() == b.UsesBGP() && a.VMAC == b.VMAC && a.Preempt == b.Preempt &&
+		SameVRRP(a.VRRP, b.VRRP)
+}
+
 // updateAddress returns old as def configures it. ok is false if def lacks the address, or may
 // assign it to another interface.
 func updateAddress(old vipctl.Address, def fsm.Group) (updated vipctl.Address, ok bool) {

@@ -87,8 +87,7 @@ func (g *group) canChangeInPlace(def fsm.Group, removed []vipctl.Address) bool {
 	case g.lifecycle.phase != active, !g.resolved.known && !g.resolved.pending, g.lease.unconfirmedSince != 0,
 		!g.isOwner():
 		return false
-	case g.def.Interface != def.Interface, g.def.UsesBGP() != def.UsesBGP(), g.def.VMAC != def.VMAC,
-		g.def.Preempt != def.Preempt, !core.SameVRRP(g.def.VRRP, def.VRRP):
+	case !core.SameAttachment(g.def, &def):
 		return false
 	}
 	if serve, _ := core.PartitionAddrs(g.FilterPresent(g.installed.bound), def); len(serve) == 0 {
