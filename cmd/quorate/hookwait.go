@@ -26,6 +26,8 @@ const (
 	hookPollInterval = 50 * time.Millisecond
 	// hookProgressDelay is how long a wait must last to be printed.
 	hookProgressDelay = 200 * time.Millisecond
+	// stopResultTimeout limits the requests to a previous owner for the results of its stop hooks.
+	stopResultTimeout = 2 * time.Second
 )
 
 // A hookWait is the time limit of a command that may have to wait for hooks. The daemon limits each
@@ -97,12 +99,25 @@ func (w *hookWait) printProgress(v nodestatus.VIPStatus) {
 	}
 }
 
-// warnIfStopFailed prints a warning if a group's backup or fault hook has failed on node.
-func (w *hookWait) warnIfStopFailed(v nodestatus.VIPStatus, node string) {
-	if failure, failed := v.StopHookFailureOn(node); failed {
-		fmt.Fprintf(w.progress, "warning: the %s hook of %s failed on %s, so the service may still be running there: "+
-			"%s; fix the cause, and run `quorate rerun %[2]s --node %[3]s`\n",
-			failure.Hook, v.Name, node, termui.Escape(failure.Error))
+// warnOfFailedStops prints a warning for each group whose backup or fault hook has failed on node.
+// groups is their local status, and moved names those that the command has taken from the node.
+func (w *hookWait) warnOfFailedStops(
+	ctx context.Context, client *api.Client, node string, groups []nodestatus.VIPStatus, moved []string,
+) {
+	ctx, cancel := context.WithTimeout(ctx, stopResultTimeout)
+	defer cancel()
+	for _, v := range groups {
+		failure, failed := v.StopHookFailureOn(node)
+		// The next owner can be up before the failure has reached the replicated state.
+		if !failed && v.BeforeActive && node != "" && slices.Contains(moved, v.Name) {
+			there, _ := client.GroupStatus(ctx, v.Name, node) // on error, only the local status counts
+			failure, failed = there.StopHookFailureOn(node)
+		}
+		if failed {
+			fmt.Fprintf(w.progress, "warning: the %s hook of %s failed on %s, so the service may still be running "+
+				"there: %s; fix the cause, and run `quorate rerun %[2]s --node %[3]s`\n",
+				failure.Hook, v.Name, node, termui.Escape(failure.Error))
+		}
 	}
 }
 

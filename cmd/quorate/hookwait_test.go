@@ -65,9 +65,17 @@ func TestMoveAndDrainReportHooks(t *testing.T) {
 			v.State = nodestatus.GroupBackup
 			v.StopHookFailures = []nodestatus.StopHookFailure{{Node: "n1", Hook: "backup", Error: "killed"}}
 		}, false, exitOK, "warning: the backup hook of web failed on n1, so the service may still be running"},
+		"not stopped, and not on record yet": {func(v *nodestatus.VIPStatus) {
+			v.Open = true
+			v.State = nodestatus.GroupBackup
+			v.BeforeActive = true
+		}, false, exitOK, "warning: the fault hook of web failed on n1, so the service may still be running"},
 	} {
 		for _, command := range []string{"move web n2", "drain n1"} {
-			admin := &fakeAdmin{groupStatus: []nodestatus.VIPStatus{{StartError: "killed"}}}
+			admin := &fakeAdmin{groupStatus: []nodestatus.VIPStatus{{
+				StartError:       "killed",
+				StopHookFailures: []nodestatus.StopHookFailure{{Node: "n1", Hook: "fault", Error: "killed"}},
+			}}}
 			f := &fakeAgent{state: healthyStatus(), Admin: admin}
 			f.move = func(*nodestatus.Status, string, string) error { return nil }
 			// Both commands read the status twice before they look for the result.
