@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -127,7 +128,7 @@ func (r *rerunReport) update(v nodestatus.VIPStatus) (finished bool, err error) 
 		superseded = !isActive
 	default:
 		failure, _ := v.StopHookFailureOn(r.Node)
-		r.Error = failure.Error
+		r.Error = cmp.Or(failure.Error, v.HarmlessHookError)
 		finished = v.PendingHook == ""
 		superseded = core.Hook(v.PendingHook).IsStart() || isActive && finished
 	}

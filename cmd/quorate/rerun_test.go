@@ -62,6 +62,7 @@ func TestRerunResult(t *testing.T) {
 		{"backup", status{State: "backup", PendingHook: "backup", StopHookFailures: failedOn("n1")}, "running"},
 		{"backup", status{State: "backup", StopHookFailures: failedOn("n1")}, "finished killed"},
 		{"backup", status{State: "backup", StopHookFailures: failedOn("n2")}, "finished "},
+		{"backup", status{State: "backup", HarmlessHookError: "killed"}, "finished killed"},
 		{"backup", status{State: "active", PendingHook: "backup"}, "running"},
 		{"backup", status{State: "waiting", PendingHook: "before_active"}, "superseded"},
 		{"backup", status{State: "active"}, "superseded"},

@@ -218,6 +218,8 @@ func (w *eventWriter) writeValue(v reflect.Value) {
 		w.add(x.Name)
 	case fsm.Document:
 		w.add("revision ", strconv.FormatUint(x.Revision, 10))
+	case *fsm.State:
+		w.add("index ", strconv.FormatUint(x.Index, 10))
 	case time.Time:
 		w.add(x.UTC().Format(time.RFC3339Nano))
 	case error:

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"net/netip"
+	"path/filepath"
 	"sync"
 	"time"
 
@@ -21,6 +22,7 @@ type checksAndHooks struct {
 	checks   *health.Checker
 	hooks    *hooks.Runner
 	fifo     *hooks.Notifier
+	record   *hooks.RecordFile
 	revision uint64 // the configuration revision last applied; used only by the caller of onConfig
 }
 
@@ -43,8 +45,18 @@ func newChecksAndHooks(
 			Report:  func(result core.HookFinished) { post(result) },
 			Log:     log,
 		}),
-		fifo: hooks.NewNotifier(c.FIFO, hookPriorityFunc(c), log),
+		fifo:   hooks.NewNotifier(c.FIFO, hookPriorityFunc(c), log),
+		record: hooks.NewRecordFile(serviceRecordPath(c), log),
 	}
+}
+
+// serviceRecordPath returns the file that lists the services that may be running. A standalone router
+// has no data_dir, so its file is next to the socket and usually lasts only until a reboot.
+func serviceRecordPath(c *config.Config) string {
+	if c.Election == config.ElectVRRP {
+		return c.Socket + ".services"
+	}
+	return filepath.Join(c.DataDir, "services")
 }
 
 // hookPriorityFunc returns a function that yields the priority for the lines of the FIFO.
@@ -94,6 +106,7 @@ func (c *checksAndHooks) startHooks(ctx context.Context) (stop func()) {
 		cancel()
 		wg.Wait()
 		c.hooks.Close()
+		c.record.Flush()
 		serviceManager.flush(time.Second)
 	}
 }

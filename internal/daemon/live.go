@@ -101,6 +101,8 @@ func (n *liveNode) openHost(a *agent.Config, f *fence.Fence, maxFailover time.Du
 	a.VRRP = vmacSpeaker{n.speaker, n.macs}
 	a.Transitions = transitionListeners{n}
 	a.Services = n.services
+	a.Core.ServiceRecord = n.services.record.Load()
+	a.SaveServiceRecord = n.services.record.Save
 	return nil
 }
 

@@ -128,7 +128,12 @@ func (n *node) openSpeaker(cfg vrrpspeaker.Config) (err error) {
 // newStandaloneAgent creates the agent of a plain VRRP router, and configures the health checks and
 // hooks from the file.
 func (n *node) newStandaloneAgent(a agent.Config) {
-	a.Standalone = &core.StandaloneConfig{Node: n.cfg.Node, StartedAt: clock.Now(), Document: n.cfg.Document}
+	a.Standalone = &core.StandaloneConfig{
+		Node:          n.cfg.Node,
+		StartedAt:     clock.Now(),
+		Document:      n.cfg.Document,
+		ServiceRecord: a.Core.ServiceRecord,
+	}
 	n.agent = agent.New(a)
 	n.services.update(n.cfg.Document)
 }

@@ -116,6 +116,8 @@ type daemonState struct {
 	// true if the lease ended then under when_all_fail: release, and no stop hook has begun.
 	neverPassed, unowned bool
 	checkGen             int // changes whenever the owner-only health checks start or stop
+	// The group's hooks, which the daemon keeps after the group is deleted.
+	ownHooks fsm.Hooks
 }
 
 func (d *daemonState) hasRun() bool { return d.firstRunAt != 0 }
@@ -199,6 +201,14 @@ func (m *hookModel) onProcessStart(p *process, inherited []core.InheritedAddr) a
 		s.daemon = daemonState{}
 	}
 	return servicesPort{p}
+}
+
+// storedStateReader returns agent.Config.ReadStoredState, which is nil in a World without hooks.
+func (p *process) storedStateReader() func() (*fsm.State, error) {
+	if p.w.services == nil {
+		return nil
+	}
+	return func() (*fsm.State, error) { return p.w.raft.StoredState(p.i), nil }
 }
 
 // onReboot stops all services of h.

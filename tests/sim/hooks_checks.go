@@ -354,7 +354,7 @@ func (m *hookModel) unsettledReason(st *fsm.State) string {
 			s := m.service(h, g.Name)
 			// A removed node that restarts never learns the configuration again.
 			_, removed := st.Retired[h.node.ID]
-			if removed && !s.daemon.hasRun() {
+			if removed && !h.agent.Core().Shared.Voter.CaughtUp() {
 				continue
 			}
 			if s.isBusy() || s.isRunning() != (h == holder) {

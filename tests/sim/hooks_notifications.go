@@ -28,8 +28,10 @@ func (m *hookModel) runNotification(s *service, run core.RunHook) {
 // dropClusterWidePart ends the cluster-wide part of a service once the daemon knows that the
 // cluster-wide hooks are notifications.
 func (m *hookModel) dropClusterWidePart(s *service) {
-	def, _ := s.definition()
-	if def == nil || !core.AreNotifications(def.Hooks, s.host.knownState().Document.Hooks) {
+	if def, _ := s.definition(); def != nil {
+		s.daemon.ownHooks = def.Hooks
+	}
+	if !core.AreNotifications(s.daemon.ownHooks, s.host.knownState().Document.Hooks) {
 		return
 	}
 	m.setPart(s, 1, servicePart{})

@@ -1,8 +1,12 @@
 package sim
 
 import (
+	"fmt"
+	"slices"
 	"testing"
 	"time"
+
+	"github.com/google/go-cmp/cmp"
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
@@ -30,5 +34,100 @@ func TestHangingNotificationsDelayNoTakeover(t *testing.T) {
 	if st := c.state(c.n2); notifications != 2 || st.StopFailures != nil || st.HookFailure("web") != "" {
 		c.fail("after %d notifications have timed out, the failures on record are %v and %q; want 2 and none",
 			notifications, st.StopFailures, st.HookFailure("web"))
+	}
+}
+
+func TestIsolatedRestartStopsService(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		edit    func(*Env)
+		prepare func(*hookCluster)
+	}{
+		"before_active": {},
+		"only active":   {edit: withoutBeforeActive},
+		"no record":     {prepare: func(c *hookCluster) { c.n1.serviceRecord = core.ServiceRecord{} }},
+		"old snapshot": {prepare: func(c *hookCluster) {
+			c.raft.Compact(c.n1.i)
+			doc := c.state(c.n1).Document
+			doc.Groups = slices.Clone(doc.Groups)
+			doc.Groups[0].Hooks.Backup = []string{serviceParts[0], "new"}
+			c.replaceDocument(doc)
+			c.Run(time.Second)
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var edits []func(*Env)
+			if tt.edit != nil {
+				edits = append(edits, tt.edit)
+			}
+			c := newHookCluster(t, edits...)
+			if tt.prepare != nil {
+				tt.prepare(c)
+			}
+			var ran [][]string
+			c.services.behave = func(h *host, run core.RunHook) hookBehavior {
+				if h == c.n1 {
+					ran = append(ran, run.Argv)
+				}
+				return hookBehavior{took: testLease}
+			}
+			want := [][]string{c.state(c.n1).Document.Groups[0].Hooks.Backup}
+			c.isolate(c.n1.i)
+			c.n1.restart(10 * time.Millisecond)
+			c.Run(4 * testLease)
+			if runs := c.services.service(c.n1, "web").isRunning(); runs || !cmp.Equal(ran, want) {
+				c.fail("four leases after the restart, the service runs = %t and n1 ran %q; want false and %q",
+					runs, ran, want)
+			}
+			c.n1.restart(10 * time.Millisecond)
+			c.Run(4 * testLease)
+			if len(ran) != 1 {
+				c.fail("after a second restart n1 has run %q, want no further hook for a stopped service", ran)
+			}
+			c.healNetwork()
+			c.Run(5 * time.Second)
+		})
+	}
+}
+
+// A stop hook that fails in the first run of a daemon counts only if the service may be running.
+func TestFailedStopAfterRestart(t *testing.T) {
+	t.Parallel()
+	handOver := func(c *hookCluster) { c.move("web", c.n2); c.runUntil("n2 active succeeds") }
+	failStops := func(c *hookCluster) {
+		c.behaviors["n1 backup"] = hookBehavior{result: hookFails}
+		c.behaviors["n1 fault"] = hookBehavior{result: hookFails}
+	}
+	for name, tt := range map[string]struct {
+		before func(*hookCluster)
+		want   bool
+	}{
+		"a crash of the owner":  {func(*hookCluster) {}, true},
+		"a successful stop":     {handOver, false},
+		"a failed stop":         {func(c *hookCluster) { failStops(c); handOver(c); c.Run(2 * time.Second) }, true},
+		"a crash while cut off": {func(c *hookCluster) { c.isolate(c.n1.i) }, true},
+	} {
+		for _, hasRecord := range []bool{true, false} {
+			t.Run(fmt.Sprintf("%s, record %t", name, hasRecord), func(t *testing.T) {
+				c := newHookCluster(t)
+				tt.before(c)
+				failStops(c)
+				c.n1.kill()
+				if !hasRecord {
+					c.n1.serviceRecord = core.ServiceRecord{}
+				}
+				for run := 1; run <= 2; run++ {
+					c.Run(3 * time.Second)
+					c.n1.start()
+					c.Run(3 * time.Second)
+					c.healNetwork()
+					c.Run(5 * time.Second)
+					if got := isFailureOnRecord(c.state(c.n2), c.services.service(c.n1, "web")); got != tt.want {
+						c.fail("after restart %d, the failure of n1 is on record = %t, want %t", run, got, tt.want)
+					}
+					c.n1.kill()
+				}
+			})
+		}
 	}
 }

@@ -44,6 +44,8 @@ type Config struct {
 	// this host is allowed to send from without owning them.
 	InitialBlocklist []netip.Addr
 	SpeaksFor        []string
+	// ServiceRecord is the last record that a previous run has stored; zero if there is none.
+	ServiceRecord ServiceRecord
 }
 
 // ErrNoCluster is returned for requests that require a cluster if the node runs standalone
@@ -58,5 +60,6 @@ type StandaloneConfig struct {
 	StartedAt election.Instant // start time of the process
 	// Document is the configuration of the groups, including this node's priority in each. Its
 	// MaxHold field, the limit on lease durations, is unused.
-	Document fsm.Document
+	Document      fsm.Document
+	ServiceRecord ServiceRecord // see Config.ServiceRecord
 }

@@ -46,7 +46,34 @@ type HookInput struct {
 	Skipped   int // number of state changes since Previous whose hooks did not run
 }
 
+// A ServiceRecord tells the daemon's next run which services may be running on this host. Each list
+// holds the names of groups.
+type ServiceRecord struct {
+	// Index is the log index of the state when the record was made. The record says nothing about
+	// later assignments.
+	Index uint64
+	// A start hook has begun, and since then no stop hook of the group, or no cluster-wide one, has
+	// succeeded.
+	Own, ClusterWide []string
+	// The host serves the group, but its before_active hook was added later and has not run.
+	Unstarted []string
+}
+
 type (
+	// SaveServiceRecord is the effect that writes the record to disk. Nothing waits for the write.
+	SaveServiceRecord struct {
+		isEffect
+		Record ServiceRecord
+	}
+	// ReadStoredState is the effect that applies the whole Raft log on disk, committed or not, to a
+	// copy of the state. The result is a StoredStateRead event.
+	ReadStoredState struct{ isEffect }
+	// StoredStateRead is the event that reports the result of ReadStoredState.
+	StoredStateRead struct {
+		isEvent
+		State *fsm.State
+		Err   error
+	}
 	// RunHook is the effect that runs one hook program, and kills it after Timeout. The result is a
 	// HookFinished event. The core waits for that result before it runs the group's next program,
 	// except in an abrupt shutdown. The programs of a group must then run in order. A group's

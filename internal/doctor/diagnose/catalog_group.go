@@ -51,7 +51,8 @@ var groupCatalog = map[string]catalogEntry{
 		topic:  "priorities.md",
 	},
 	"stop-hook-failed": {
-		cause:  "The `backup` or `fault` hook of a group failed or timed out on a node, and has not succeeded since.",
+		cause: "The `backup` or `fault` hook of a group failed or timed out on a node that has held the group, " +
+			"and has not succeeded there since.",
 		impact: "if the hook stops the service, the service may now be running on two hosts",
 		fix: "see the hook's output in `journalctl -u quorate` on that node, fix the cause, and run `quorate rerun " +
 			"GROUP --node NODE`",

@@ -64,3 +64,20 @@ func (c *Cluster) applyCached(from *fsm.State, e *Entry) applyResult {
 	}
 	return *st
 }
+
+// StoredState returns the result of applying every log entry of server s, committed or not, to its
+// newest snapshot, like raftnode.Node.ReadStoredState.
+func (c *Cluster) StoredState(s int) *fsm.State {
+	st := c.empty
+	var last Position
+	if snap := c.Snapshot(s); snap != nil {
+		st = snap.State
+		last = snap.Position
+	}
+	for _, e := range c.servers[s].log {
+		if e.Kind == KindCommand && e.Index > last.Index && e.Term >= last.Term {
+			st, _ = st.Apply(e.Index, e.Term, *e.Command) // a rejected command changes nothing
+		}
+	}
+	return st
+}

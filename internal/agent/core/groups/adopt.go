@@ -11,6 +11,7 @@ import (
 // been serving them, so that the voters receive a release for them.
 func (gs *Groups) onCleanupDone() {
 	inherited := gs.PreviousRun.Finish()
+	gs.inheritServices()
 	for _, g := range gs.table.all() {
 		g.MarkDirty()
 		if g.isOwner() {

@@ -32,7 +32,7 @@ func (gs *Groups) OnConfigChanged() {
 		}
 	}
 	for _, g := range gs.table.all() { // a deleted group keeps its own hooks until they have run
-		g.service.Configure(g.def.Hooks, gs.shared.State.Document.Hooks)
+		g.configureService()
 	}
 	gs.updateCompanions()
 	gs.updateTogether()

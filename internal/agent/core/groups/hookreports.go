@@ -20,6 +20,8 @@ const (
 	stoppingHookReportInterval = 100 * time.Millisecond
 	// maxPendingStartFailures limits the failures of before_active hooks that wait for a leader.
 	maxPendingStartFailures = 128
+	// maxPendingStopFailures is the same for stop hooks. Further failures are reported while they stand.
+	maxPendingStopFailures = 128
 )
 
 // A hookReporter tracks the reports of hook results to the leader.
@@ -28,6 +30,23 @@ type hookReporter struct {
 	inFlight      bool
 	lastAt        election.Instant
 	startFailures []fsm.NodeHookResult // failures of before_active hooks that the history lacks
+	// The failures of stop hooks that the history lacks, at most one for each group. They are reported
+	// even if they no longer stand, as when the service has been started again at once.
+	stopFailures []fsm.NodeHookResult
+}
+
+// addStopFailure is called when a stop hook has failed while the group's service may be running.
+func (r *hookReporter) addStopFailure(g *group) {
+	failure, _ := g.stopHookResult()
+	if g.lifecycle.deleted { // the replicated state and the status have no place for it
+		g.LogForGroup(core.Error, "the stop hook of a removed group failed, so its service may still be running; "+
+			"stop it by hand", "state", failure.Hook, "error", failure.Error)
+		return
+	}
+	isListed := slices.ContainsFunc(r.stopFailures, func(f fsm.NodeHookResult) bool { return f.Group == g.name })
+	if !isListed && !g.shared.Standalone && len(r.stopFailures) < maxPendingStopFailures {
+		r.stopFailures = append(r.stopFailures, failure)
+	}
 }
 
 func (r *hookReporter) addStartFailure(g *group, failure string) {
@@ -53,6 +72,7 @@ func (gs *Groups) ReportHookResults() {
 		return
 	}
 	r.lastAt = gs.shared.Now
+	r.stopFailures = gs.shared.State.UnrecordedHookResults(r.stopFailures)
 	report, anyFailure := gs.newHookReport()
 	r.inFlight = len(report.Hooks)+len(report.NodeHooks) > 0
 	// Keep comparing while a hook has failed: a new assignment to this node, or a higher format
@@ -81,11 +101,13 @@ func (gs *Groups) OnHookReportProposed(report *fsm.Report, err error) {
 		gs.shared.Log(core.Debug, "cannot record hook results, retrying", "error", err)
 		return
 	}
-	r.startFailures = slices.DeleteFunc(r.startFailures, func(f fsm.NodeHookResult) bool {
+	wasSent := func(f fsm.NodeHookResult) bool {
 		return slices.ContainsFunc(report.NodeHooks, func(sent fsm.NodeHookResult) bool {
-			return sent.Group == f.Group && sent.Hook == f.Hook
+			return sent.Group == f.Group && sent.Hook == f.Hook && isFailure(sent)
 		})
-	})
+	}
+	r.startFailures = slices.DeleteFunc(r.startFailures, wasSent)
+	r.stopFailures = slices.DeleteFunc(r.stopFailures, wasSent)
 }
 
 // HasUnrecordedStopFailure reports whether a stop hook has failed on this node, and the replicated
@@ -99,12 +121,12 @@ func (gs *Groups) HasUnrecordedStopFailure() bool {
 // any hook has failed here.
 func (gs *Groups) newHookReport() (report fsm.Report, anyFailure bool) {
 	activeResults := map[string]string{}
-	results := slices.Clone(gs.hookReports.startFailures)
+	results := slices.Concat(gs.hookReports.stopFailures, gs.hookReports.startFailures)
 	for _, g := range gs.table.all() {
 		if failure, known := g.activeHookResult(); known {
 			activeResults[g.name] = failure
 		}
-		if r, known := g.stopHookResult(); known {
+		if r, known := g.stopHookResult(); known && !slices.Contains(gs.hookReports.stopFailures, r) {
 			results = append(results, r)
 		}
 		anyFailure = anyFailure || g.service.Failure().Hook != ""
@@ -141,6 +163,7 @@ func (g *group) setHookStatus(v *nodestatus.VIPStatus, now election.Instant) {
 	if g.service.HasAny() && g.shared.Self.Role != fsm.Witness {
 		v.Service = g.service.State()
 		v.PendingHook = string(g.service.Pending())
+		v.HarmlessHookError = g.service.HarmlessError()
 	}
 	g.setStartStatus(v, now)
 	v.HookFailure = g.shared.State.HookFailure(g.name)

@@ -18,6 +18,7 @@ type notifiedState struct {
 	phase election.ServicePhase // the phase for which a renewal was last requested
 	// The value of service.Machine.Finished for which a report to the leader was last scheduled.
 	finished uint64
+	residue  service.Residue // the value for which an update of the service record was last scheduled
 	// Why the hooks must run again for the same state; zero if they need not.
 	rerun service.Trigger
 	// Why this host stopped serving the group; empty if it has resumed since.
@@ -43,11 +44,13 @@ func (gs *Groups) AdvanceServices() {
 		g.onServiceAdvanced()
 		g.lifecycle.routine = g.isRoutine()
 	})
+	gs.advanceLeftovers()
 	for _, name := range gs.hookSlots.TakeWaiting() {
 		if g := gs.table.byName[name]; g != nil {
 			g.MarkDirty()
 		}
 	}
+	gs.saveServiceRecord()
 }
 
 // notifyState reports a change of the group's state, and queues the hook for a change or a rerun.
@@ -100,6 +103,10 @@ func (g *group) onServiceAdvanced() {
 		g.notified.phase = phase
 		g.shared.RenewSoon()
 	}
+	if residue := g.service.Residue(); residue != g.notified.residue {
+		g.notified.residue = residue
+		g.groups.record.due = true
+	}
 	if finished := g.service.Finished(); finished != g.notified.finished {
 		g.notified.finished = finished
 		g.groups.hookReports.due = true
@@ -111,8 +118,17 @@ func (g *group) onServiceAdvanced() {
 
 // onHookFinished handles the result of a hook program.
 func (gs *Groups) onHookFinished(ev core.HookFinished) {
+	if m := gs.leftovers.services[ev.Group]; m != nil {
+		m.OnFinished(ev)
+		gs.record.due = true
+		gs.AnyGroupAdvanced = true
+	}
 	if g := gs.table.byName[ev.Group]; g != nil {
-		g.service.OnFinished(ev)
+		before := g.service.Failure()
+		g.service.OnFinished(ev) // ignores a result that the shared leftover service has handled
+		if failure := g.service.Failure(); failure != before && failure.Hook.IsStop() {
+			gs.hookReports.addStopFailure(g)
+		}
 		g.MarkDirty()
 	}
 }
@@ -131,7 +147,7 @@ func (g *group) hookState() (state nodestatus.GroupState, reason string) {
 	switch {
 	case g.lifecycle.phase == active:
 		return nodestatus.GroupActive, g.assignmentReason()
-	case g.notified.state == "" && starting && (g.service.Target() == "" || g.lifecycle.isOpen()):
+	case !g.groups.PreviousRun.Done, g.notified.state == "" && starting && (g.service.Target() == "" || g.lifecycle.isOpen()):
 		return "", "" // the process has only just started
 	case g.lifecycle.deleted:
 		return nodestatus.GroupBackup, nodestatus.ReasonDeleted
@@ -167,6 +183,11 @@ func (g *group) assignmentReason() string {
 func (gs *Groups) AllHooksFinished() bool {
 	for _, g := range gs.table.all() {
 		if !g.isServiceIdle() {
+			return false
+		}
+	}
+	for _, m := range gs.leftovers.services {
+		if !m.IsQuiet() {
 			return false
 		}
 	}

@@ -252,7 +252,9 @@ func TestLateFailureReportIsWithdrawn(t *testing.T) {
 	late := fsm.Command{Report: &fsm.Report{NodeHooks: []fsm.NodeHookResult{failure}}}
 	n.Step(Proposed{Command: late, Err: errors.New("timed out")})
 	n.reported++
-	n.Run(2 * time.Second)
+	for range 3 { // the repeated report, its withdrawal, and a time without reports
+		n.commitHookReports(2 * time.Second)
+	}
 	n.Apply(late)
 	n.commitHookReports(2 * time.Second)
 	if got := n.State.StopFailures; got != nil {
@@ -330,5 +332,21 @@ func TestRerunIsRefused(t *testing.T) {
 		if _, err := n.Core.RerunHooks(group); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("RerunHooks(%s) = %v, want an error containing %q", group, err, want)
 		}
+	}
+}
+
+// The group returns at once, so the failure no longer stands when the node can report it.
+func TestSupersededStopFailureReachesTheHistory(t *testing.T) {
+	n := newHookedOwner(t, withHooks(serviceHooks()))
+	n.moveTo(1)
+	n.moveTo(0)
+	n.finish("active→backup", errHook)
+	n.finish("backup→active", nil)
+	n.commitHookReports(2 * time.Second)
+	n.commitHookReports(2 * time.Second)
+	isFailure := func(e *fsm.Event) bool { return e.Kind == fsm.EventHookFailed && e.Hook == "backup" }
+	if got := slices.ContainsFunc(n.State.Events, isFailure); !got || n.State.StopFailures != nil {
+		t.Errorf("the history has the failure = %t, and the failures that stand are %+v; want true and none",
+			got, n.State.StopFailures)
 	}
 }

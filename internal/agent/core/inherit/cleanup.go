@@ -286,6 +286,14 @@ func (c *Cleanup) Start() {
 	}
 }
 
+// IsStalled reports whether the node has a Raft log that it has been unable to replay for a whole
+// lease, and every lease of the previous run has expired. Other nodes can then take its groups.
+func (c *Cleanup) IsStalled() bool {
+	hasBegun := c.Done || c.revision != 0
+	return !hasBegun && !c.startedWithEmptyLog() && len(c.open) == 0 &&
+		c.shared.Since(c.shared.StartedAt) >= c.shared.Lease
+}
+
 // isLogReplayed reports whether this node has applied the whole Raft log that it had at startup.
 // Until then it might not know every group that the daemon's previous run held, and would release
 // the lease of such a group too early.

@@ -34,6 +34,7 @@ func NewStandalone(cfg core.StandaloneConfig) *Standalone {
 		Lease:         standaloneTickInterval,
 		RenewInterval: standaloneTickInterval,
 		Standalone:    true,
+		ServiceRecord: cfg.ServiceRecord,
 	})
 	doc := cfg.Document
 	doc.Revision = max(doc.Revision, 1)

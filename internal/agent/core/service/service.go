@@ -40,16 +40,24 @@ type Machine struct {
 	last    step      // the step that began most recently
 	skipped int       // steps dropped since then
 
-	// mayRun is true if the service may be running. That is so from the beginning of a start hook
-	// until the end of a stop hook, and after the daemon starts: the previous run may have crashed.
-	mayRun bool
+	// awaitsStop is true if the next owner must wait for a stop hook here. That is so from the
+	// beginning of a start hook until the end of a stop hook, and after the daemon starts: the
+	// previous run may have crashed.
+	awaitsStop bool
+	// needsStop is true for a source from the beginning of a start hook until a stop program of that
+	// source succeeds, even across runs of the daemon. The service may be running in that time, and
+	// only then does the failure of a stop program count.
+	needsStop sourceSet
+	// started is true for a source whose start program has succeeded since the group last arrived.
+	started sourceSet
 	// starting is true if a start hook has begun, and the group has not left since.
 	starting bool
 	// settled is true if the programs of the target hook have finished once, in success or failure.
-	settled  bool
-	failures [numSources]Failure
-	retryAt  election.Instant // when to retry a failed active hook; zero if never
-	finished uint64           // the number of steps that have finished
+	settled     bool
+	failures    [numSources]Failure
+	harmlessErr string           // see HarmlessError
+	retryAt     election.Instant // when to retry a failed active hook; zero if never
+	finished    uint64           // the number of steps that have finished
 
 	notifies   bool     // the cluster-wide hooks are only notifications
 	notifier   *Machine // runs them; nil until the group has had any
@@ -72,7 +80,7 @@ type Failure struct {
 
 // New returns the Machine of a group whose state is not known yet.
 func New(shared *core.NodeState, slots *Slots, group string) *Machine {
-	return &Machine{shared: shared, slots: slots, group: group, mayRun: true}
+	return &Machine{shared: shared, slots: slots, group: group, awaitsStop: true}
 }
 
 // Target returns the hook that was last passed to Enter.
@@ -87,27 +95,45 @@ func (m *Machine) Enter(in core.HookInput) {
 	m.dropObsoleteSteps()
 	if in.Hook.IsStop() {
 		m.starting = false
+		m.started = sourceSet{}
 		m.clearFailures(core.Hook.IsStart)
 	}
 	m.enqueue(step{input: in, due: allSources})
 }
 
-// State returns the state of the service.
+// State returns the state of the service. It is empty while the node serves a group that has no start
+// hook, because nothing is known then.
 func (m *Machine) State() nodestatus.ServiceState {
 	switch {
 	case m.isStopping():
 		return nodestatus.ServiceStopping
 	case m.Failure().Hook != "":
 		return nodestatus.ServiceFailed
-	case m.target == core.HookActive && m.settled:
-		return nodestatus.ServiceRunning
-	case m.target.IsStart():
+	case m.target.IsStart() && !m.HasFinished(core.HookActive):
 		return nodestatus.ServiceStarting
+	case m.target.IsStart() && m.hasStarted():
+		return nodestatus.ServiceRunning
+	case m.target.IsStart() && !m.canStart(ownSource) && !m.canStart(clusterWideSource):
+		return ""
 	}
-	return nodestatus.ServiceStopped
+	return nodestatus.ServiceStopped // or its start hook was added after the group had arrived
 }
 
-func (m *Machine) isStopping() bool { return m.mayRun && !m.starting }
+// hasStarted reports whether a start program has succeeded since the group arrived. A cluster-wide
+// one counts only for a group that has none of its own.
+func (m *Machine) hasStarted() bool {
+	return m.started[ownSource] || m.started[clusterWideSource] && !m.canStart(ownSource)
+}
+
+func (m *Machine) canStart(source int) bool {
+	return m.hasProgram(source, core.HookBeforeActive) || m.hasProgram(source, core.HookActive)
+}
+
+func (m *Machine) canStop(source int) bool {
+	return m.hasProgram(source, core.HookBackup) || m.hasProgram(source, core.HookFault)
+}
+
+func (m *Machine) isStopping() bool { return m.awaitsStop && !m.starting }
 
 // Phase returns the state of the service in the form that other nodes need to wait for it.
 //
@@ -134,7 +160,11 @@ func (m *Machine) HasFinished(hook core.Hook) bool { return m.target == hook && 
 
 // Failure returns the failure that stands. That of a start hook stands until the hook succeeds or
 // the group leaves. That of a stop hook stands until a stop hook succeeds or a start hook begins.
+// A stop hook that fails where the service cannot be running does not count.
 func (m *Machine) Failure() Failure { return cmp.Or(m.failures[:]...) }
+
+// HarmlessError returns why the last hook failed, if that was a stop hook whose failure does not count.
+func (m *Machine) HarmlessError() string { return m.harmlessErr }
 
 // Finished returns a counter that increases whenever the result of Failure may have changed. It is
 // zero until the first hook has finished.

@@ -257,7 +257,7 @@ func TestStopFailureStands(t *testing.T) {
 		{"the removal of the hook", func(d *driver) { d.Configure(fsm.Hooks{}, fsm.Hooks{}) }, false},
 	} {
 		d := newDriver(t, fsm.Hooks{Backup: []string{"own"}}, fsm.Hooks{})
-		d.enter(backup)
+		d.enter(active, backup)
 		d.finish(errExit)
 		tt.then(d)
 		if failed := d.Failure().Hook == backup; failed != tt.wantFailed {
@@ -375,6 +375,7 @@ func TestChangedHookRunsAgainIfItHasFailed(t *testing.T) {
 	} {
 		hooks := allHooks("own")
 		d := newDriver(t, hooks, fsm.Hooks{})
+		d.settleIn(beforeActive)
 		d.enter(tt.hook)
 		d.finish(tt.result)
 		d.begun = nil

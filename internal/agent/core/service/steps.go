@@ -128,8 +128,10 @@ func (m *Machine) beginStep() {
 	}
 	m.current = &s
 	m.last = s
+	m.harmlessErr = ""
 	if s.input.Hook.IsStart() {
-		m.mayRun = true
+		m.awaitsStop = true
+		m.needsStop = allSources
 		m.starting = true
 		m.clearFailures(core.Hook.IsStop)
 	}
@@ -171,6 +173,10 @@ func (m *Machine) OnFinished(ev core.HookFinished) {
 	case hook.IsStart() && !m.starting: // the group has left, so the result no longer matters
 	case ev.Err == nil:
 		m.failures[s.source] = Failure{}
+		m.needsStop[s.source] = hook.IsStart()
+		m.started[s.source] = hook.IsStart()
+	case hook.IsStop() && !m.needsStop[s.source]: // as with pkill on a standby
+		m.harmlessErr = ev.Err.Error()
 	default:
 		m.failures[s.source] = Failure{Hook: hook, Err: ev.Err.Error(), TimedOut: ev.TimedOut}
 		if hook == core.HookBeforeActive {
@@ -188,7 +194,10 @@ func (m *Machine) finishStep() {
 	m.current = nil
 	m.finished++
 	if s.input.Hook.IsStop() {
-		m.mayRun = false
+		m.awaitsStop = false
+		for source := range m.needsStop { // a stop hook that is added later has nothing to stop
+			m.needsStop[source] = m.needsStop[source] && m.canStop(source)
+		}
 	}
 	if s.rerun == Requested { // a program that no longer applies cannot succeed, so forget its failure
 		m.clearFailures(func(failed core.Hook) bool { return failed != s.input.Hook })
