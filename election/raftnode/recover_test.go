@@ -152,3 +152,13 @@ func TestSurvivorIgnoresStaleLogTail(t *testing.T) {
 			info, info.State.Assignments, err)
 	}
 }
+
+func TestReadStoredStateWithoutQuorum(t *testing.T) {
+	selves, dirs, epoch := lostCluster(t)
+	n, _ := runReal(t, selves[0], dirs[0], listen(t, selves[0].Address.String()), 0)
+	stored := must.Get(n.ReadStoredState())(t)
+	if got := stored.Assignments["web"].Epoch; got != epoch || n.State().Formed() {
+		t.Errorf("ReadStoredState() has the epoch %d, and State().Formed() = %t; want %d and false",
+			got, n.State().Formed(), epoch)
+	}
+}

@@ -143,11 +143,13 @@ func (g *group) hookState() (state nodestatus.GroupState, reason string) {
 	// The first results of the health checks decide between backup and fault. With a before_active
 	// hook the stop hook cannot wait for them, because the next start on any node waits for it.
 	awaitsChecks := len(health.pending) > 0 && !g.hasBeforeActive()
-	starting := !g.groups.PreviousRun.Done || resolving || adopting || awaitsChecks
+	starting := resolving || adopting || awaitsChecks
 	switch {
 	case g.lifecycle.phase == active:
 		return nodestatus.GroupActive, g.assignmentReason()
-	case !g.groups.PreviousRun.Done, g.notified.state == "" && starting && (g.service.Target() == "" || g.lifecycle.isOpen()):
+	case !g.groups.PreviousRun.Done: // only a leftover service runs a hook this early
+		return "", ""
+	case g.notified.state == "" && starting && (g.service.Target() == "" || g.lifecycle.isOpen()):
 		return "", "" // the process has only just started
 	case g.lifecycle.deleted:
 		return nodestatus.GroupBackup, nodestatus.ReasonDeleted

@@ -86,7 +86,7 @@ func (gs *Groups) onStoredStateRead(ev core.StoredStateRead) {
 	}
 	l.isKnown = true
 	l.services = map[string]*service.Machine{}
-	residues := service.FindResidues(&gs.shared.Config, ev.State)
+	residues := service.FindResidues(gs.shared.Config, ev.State)
 	for _, def := range ev.State.Document.Groups {
 		if residue := residues[def.Name]; residue.NeedsStop() {
 			gs.stopLeftover(def, residue, ev.State)

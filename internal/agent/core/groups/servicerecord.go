@@ -22,7 +22,7 @@ type serviceRecorder struct {
 // inheritServices tells each service what the daemon's previous run has left of it. It is called
 // when the startup cleanup is done, before any group runs its first hook.
 func (gs *Groups) inheritServices() {
-	residues := service.FindResidues(&gs.shared.Config, gs.shared.State)
+	residues := service.FindResidues(gs.shared.Config, gs.shared.State)
 	for _, g := range gs.table.all() {
 		if gs.leftovers.take(g.name) != nil {
 			g.configureService()

@@ -11,6 +11,8 @@ import (
 // program has finished. The notifier has its own queue and its own slots, and its state is never
 // consulted, so that a notification delays nothing and says nothing about the service.
 
+func (m *Machine) isNotification(source int) bool { return m.notifies && source == clusterWideSource }
+
 // configureNotifier passes the cluster-wide hooks to the notifier, if they are notifications.
 func (m *Machine) configureNotifier() {
 	var hooks fsm.Hooks

@@ -127,3 +127,13 @@ func TestAbandonRequestsStopNotification(t *testing.T) {
 	d.collect()
 	d.wantBegun("after Abandon", "own →active", "own active→fault", "mail →fault")
 }
+
+func TestRunningProgramBecomesNotification(t *testing.T) {
+	d := newDriver(t, allHooks("own"), allHooks("all"))
+	d.settleIn(active)
+	d.enter(fault)
+	d.finish(nil)
+	d.Configure(allHooks("own"), mailHooks())
+	d.finish(errExit)
+	d.wantState("after the cluster-wide program failed", nodestatus.ServiceStopped, election.ServiceStopped)
+}

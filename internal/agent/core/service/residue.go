@@ -57,7 +57,7 @@ func (m *Machine) Inherit(r Residue) {
 // The record of that run is the authority for each tenure that it covers. It covers none if that run
 // was a release that kept no record, and it lacks the last ones if it could not be written. Such a
 // service counts as running if the run ended during the tenure, or has reported a failed stop.
-func FindResidues(cfg *core.Config, st *fsm.State) map[string]Residue {
+func FindResidues(cfg core.Config, st *fsm.State) map[string]Residue {
 	record := cfg.ServiceRecord
 	residues := map[string]Residue{}
 	update := func(groups []string, change func(*Residue)) {
@@ -76,7 +76,7 @@ func FindResidues(cfg *core.Config, st *fsm.State) map[string]Residue {
 
 // findUnrecordedServices returns the groups whose service may be running from a tenure that began
 // after the record was written.
-func findUnrecordedServices(cfg *core.Config, st *fsm.State) (groups []string) {
+func findUnrecordedServices(cfg core.Config, st *fsm.State) (groups []string) {
 	changes := map[string][]*fsm.Event{}
 	for _, e := range st.Events {
 		if e.Kind == fsm.EventOwnerChanged {
@@ -85,7 +85,7 @@ func findUnrecordedServices(cfg *core.Config, st *fsm.State) (groups []string) {
 	}
 	isOwn := func(f fsm.NodeHookResult) bool { return f.Node == cfg.Self.ID }
 	for _, g := range st.Document.Groups {
-		t := findLastTenure(cfg, st.Assignments[g.Name], changes[g.Name])
+		t := findLastTenure(&cfg, st.Assignments[g.Name], changes[g.Name])
 		stopFailed := slices.ContainsFunc(st.StopHookFailures(g.Name), isOwn)
 		if t.epoch > cfg.ServiceRecord.Index && (t.outlastedRun || stopFailed) {
 			groups = append(groups, g.Name)

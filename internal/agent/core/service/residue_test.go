@@ -14,7 +14,7 @@ func (d *driver) restart() *driver {
 	var cfg core.Config
 	d.Residue().AddTo(&cfg.ServiceRecord, d.group)
 	next := newDriver(d.t, d.hooks[ownSource], d.hooks[clusterWideSource])
-	next.Inherit(FindResidues(&cfg, &fsm.State{})[d.group])
+	next.Inherit(FindResidues(cfg, &fsm.State{})[d.group])
 	return next
 }
 
@@ -145,7 +145,7 @@ func TestFindResiduesWithoutCurrentRecord(t *testing.T) {
 			LogAtStart:    election.StartupLogPosition{LastCommand: tt.lastKnown},
 			ServiceRecord: core.ServiceRecord{Index: tt.recordIndex},
 		}
-		if got := FindResidues(&cfg, st)["web"].NeedsStop(); got != tt.want {
+		if got := FindResidues(cfg, st)["web"].NeedsStop(); got != tt.want {
 			t.Errorf("on %s, the service may be running = %t, want %t", tt.name, got, tt.want)
 		}
 	}

@@ -193,8 +193,7 @@ func (m *Machine) Has(hook core.Hook) bool {
 
 // hasProgram reports whether a source has a program for the hook that acts on the service.
 func (m *Machine) hasProgram(source int, hook core.Hook) bool {
-	isNotification := m.notifies && source == clusterWideSource
-	return !isNotification && len(argv(m.hooks[source], hook)) > 0
+	return !m.isNotification(source) && len(argv(m.hooks[source], hook)) > 0
 }
 
 // HasAny reports whether a program is configured for any hook.

@@ -171,6 +171,7 @@ func (m *Machine) OnFinished(ev core.HookFinished) {
 	hook := s.input.Hook
 	switch {
 	case hook.IsStart() && !m.starting: // the group has left, so the result no longer matters
+	case m.isNotification(s.source): // the configuration has changed since the program began
 	case ev.Err == nil:
 		m.failures[s.source] = Failure{}
 		m.needsStop[s.source] = hook.IsStart()
