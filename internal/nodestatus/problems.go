@@ -7,35 +7,36 @@ type Code string
 
 // The codes of a node's problems.
 const (
-	CodeAddressNotRegistered Code = "address-not-registered" // the cluster has another node address
-	CodeBGPSessionDown       Code = "bgp-session-down"
-	CodeBlocklistNotSaved    Code = "blocklist-not-saved"
-	CodeBlocklistNotUpdated  Code = "blocklist-not-updated"
-	CodeCertificateExpiring  Code = "certificate-expiring"
-	CodeCertificateInvalid   Code = "certificate-invalid"
-	CodeCleanupFailed        Code = "cleanup-failed" // addresses of the previous run remain
-	CodeConnectionsNotEnded  Code = "connections-not-ended"
-	CodeDiskFailed           Code = "disk-failed"
-	CodeDuplicateNode        Code = "duplicate-node" // two hosts share a node name or a data_dir
-	CodeFenceDetached        Code = "fence-detached"
-	CodeFenceUnreadable      Code = "fence-unreadable"
-	CodeHTTPDown             Code = "http-down"
-	CodeKeyRotationPending   Code = "key-rotation-pending"
-	CodeLeaseBoundNotSaved   Code = "lease-bound-not-saved"
-	CodeLogIncomplete        Code = "log-incomplete" // the witness has entries that this node lacks
-	CodeLoopbackVIP          Code = "loopback-vip"   // a VIP on the loopback interface is misconfigured
-	CodeManualVIP            Code = "manual-vip"     // a VIP is configured outside quorate
-	CodeNoPeers              Code = "no-peers"       // `peers` lists no other member
-	CodeNoSecondAddress      Code = "no-second-address"
-	CodeNotOperational       Code = "not-operational"
-	CodeReloadIncomplete     Code = "reload-incomplete"
-	CodePathsNotSaved        Code = "paths-not-saved"
-	CodeSecretsNotReloaded   Code = "secrets-not-reloaded"
-	CodeUnknownName          Code = "unknown-name" // the configuration names a missing node or group
-	CodeVIPInTwoClusters     Code = "vip-in-two-clusters"
-	CodeWitnessFailing       Code = "witness-failing"
-	CodeWitnessNotRegistered Code = "witness-not-registered"
-	CodeWitnessOutdated      Code = "witness-outdated"
+	CodeAddressNotRegistered   Code = "address-not-registered" // the cluster has another node address
+	CodeBGPSessionDown         Code = "bgp-session-down"
+	CodeBlocklistNotSaved      Code = "blocklist-not-saved"
+	CodeBlocklistNotUpdated    Code = "blocklist-not-updated"
+	CodeCertificateExpiring    Code = "certificate-expiring"
+	CodeCertificateInvalid     Code = "certificate-invalid"
+	CodeCleanupFailed          Code = "cleanup-failed" // addresses of the previous run remain
+	CodeConnectionsNotEnded    Code = "connections-not-ended"
+	CodeDiskFailed             Code = "disk-failed"
+	CodeDuplicateNode          Code = "duplicate-node" // two hosts share a node name or a data_dir
+	CodeFenceDetached          Code = "fence-detached"
+	CodeFenceUnreadable        Code = "fence-unreadable"
+	CodeHTTPDown               Code = "http-down"
+	CodeKeyRotationPending     Code = "key-rotation-pending"
+	CodeLeaseBoundNotSaved     Code = "lease-bound-not-saved"
+	CodeLogIncomplete          Code = "log-incomplete" // the witness has entries that this node lacks
+	CodeLoopbackVIP            Code = "loopback-vip"   // a VIP on the loopback interface is misconfigured
+	CodeManualVIP              Code = "manual-vip"     // a VIP is configured outside quorate
+	CodeNoPeers                Code = "no-peers"       // `peers` lists no other member
+	CodeNoSecondAddress        Code = "no-second-address"
+	CodeNotOperational         Code = "not-operational"
+	CodeReloadIncomplete       Code = "reload-incomplete"
+	CodeRemovedGroupNotStopped Code = "removed-group-not-stopped"
+	CodePathsNotSaved          Code = "paths-not-saved"
+	CodeSecretsNotReloaded     Code = "secrets-not-reloaded"
+	CodeUnknownName            Code = "unknown-name" // the configuration names a missing node or group
+	CodeVIPInTwoClusters       Code = "vip-in-two-clusters"
+	CodeWitnessFailing         Code = "witness-failing"
+	CodeWitnessNotRegistered   Code = "witness-not-registered"
+	CodeWitnessOutdated        Code = "witness-outdated"
 
 	// These problems repeat other fields of the status.
 	CodeFormation   Code = "formation"    // Status.Formation

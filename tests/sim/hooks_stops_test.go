@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/nodestatus"
 )
 
 func TestHangingNotificationsDelayNoTakeover(t *testing.T) {
@@ -43,9 +44,10 @@ func TestIsolatedRestartStopsService(t *testing.T) {
 		edit    func(*Env)
 		prepare func(*hookCluster)
 	}{
-		"before_active": {},
-		"only active":   {edit: withoutBeforeActive},
-		"no record":     {prepare: func(c *hookCluster) { c.n1.serviceRecord = core.ServiceRecord{} }},
+		"before_active":   {},
+		"only active":     {edit: withoutBeforeActive},
+		"no record":       {prepare: func(c *hookCluster) { c.n1.serviceRecord = core.ServiceRecord{} }},
+		"outdated record": {prepare: func(c *hookCluster) { c.n1.serviceRecord.Own = nil }},
 		"old snapshot": {prepare: func(c *hookCluster) {
 			c.raft.Compact(c.n1.i)
 			doc := c.state(c.n1).Document
@@ -78,11 +80,6 @@ func TestIsolatedRestartStopsService(t *testing.T) {
 			if runs := c.services.service(c.n1, "web").isRunning(); runs || !cmp.Equal(ran, want) {
 				c.fail("four leases after the restart, the service runs = %t and n1 ran %q; want false and %q",
 					runs, ran, want)
-			}
-			c.n1.restart(10 * time.Millisecond)
-			c.Run(4 * testLease)
-			if len(ran) != 1 {
-				c.fail("after a second restart n1 has run %q, want no further hook for a stopped service", ran)
 			}
 			c.healNetwork()
 			c.Run(5 * time.Second)
@@ -129,5 +126,49 @@ func TestFailedStopAfterRestart(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+// The failure must reach the history even if the node starts the service again as soon as it has a quorum.
+func TestFailedStopWithoutQuorumIsRecorded(t *testing.T) {
+	t.Parallel()
+	for i := range 12 {
+		t.Run(fmt.Sprint("timing ", i), func(t *testing.T) {
+			c := newHookCluster(t, withoutBeforeActive)
+			c.behaviors["n1 backup"] = hookBehavior{result: hookFails}
+			c.behaviors["n1 active"] = hookBehavior{took: 10 * time.Millisecond}
+			c.isolate(c.n1.i)
+			c.isolate(c.n2.i)
+			c.n1.restart(10 * time.Millisecond)
+			c.Run(4*time.Second + time.Duration(i)*137*time.Millisecond)
+			c.healNetwork()
+			c.Run(10 * time.Second)
+			if !slices.ContainsFunc(c.state(c.n2).Events, func(e *fsm.Event) bool { return e.Kind == fsm.EventHookFailed }) {
+				c.fail("no hook-failed event after %q, want one", c.history())
+			}
+		})
+	}
+}
+
+func TestFailedStopOfRemovedGroupIsReported(t *testing.T) {
+	t.Parallel()
+	c := newHookCluster(t)
+	web := c.state(c.n1).Document.Groups[0]
+	isReported := func() bool {
+		return slices.ContainsFunc(c.n1.agent.Core().Shared.HostProblems(), func(p nodestatus.Problem) bool {
+			return p.Code == nodestatus.CodeRemovedGroupNotStopped
+		})
+	}
+	c.behaviors["n1 backup"] = hookBehavior{result: hookFails}
+	c.replaceGroups()
+	c.Run(3 * time.Second)
+	if !isReported() {
+		c.fail("n1 reports no problem after the stop hook of a removed group failed, want one")
+	}
+	clear(c.behaviors)
+	c.replaceGroups(web)
+	c.Run(3 * time.Second)
+	if isReported() {
+		c.fail("n1 still reports the problem after the group was added again, want none")
 	}
 }

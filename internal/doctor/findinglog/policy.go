@@ -44,14 +44,15 @@ const (
 // sourceCoverage lists the conditions that the affected node logs as soon as it detects them.
 var sourceCoverage = map[nodestatus.Code]coverage{
 	// core.NodeState.SetProblem logs these.
-	nodestatus.CodeAddressNotRegistered: beginningAndEnd,
-	nodestatus.CodeBlocklistNotSaved:    beginningAndEnd,
-	nodestatus.CodeBlocklistNotUpdated:  beginningAndEnd,
-	nodestatus.CodeCleanupFailed:        beginningAndEnd,
-	nodestatus.CodeConnectionsNotEnded:  beginningAndEnd,
-	nodestatus.CodeDiskFailed:           beginningAndEnd,
-	nodestatus.CodeFenceDetached:        beginningAndEnd,
-	nodestatus.CodeLeaseBoundNotSaved:   beginningAndEnd,
+	nodestatus.CodeAddressNotRegistered:   beginningAndEnd,
+	nodestatus.CodeBlocklistNotSaved:      beginningAndEnd,
+	nodestatus.CodeBlocklistNotUpdated:    beginningAndEnd,
+	nodestatus.CodeCleanupFailed:          beginningAndEnd,
+	nodestatus.CodeRemovedGroupNotStopped: beginningAndEnd,
+	nodestatus.CodeConnectionsNotEnded:    beginningAndEnd,
+	nodestatus.CodeDiskFailed:             beginningAndEnd,
+	nodestatus.CodeFenceDetached:          beginningAndEnd,
+	nodestatus.CodeLeaseBoundNotSaved:     beginningAndEnd,
 
 	nodestatus.CodeBGPSessionDown: beginningAndEnd,
 	nodestatus.CodeOutranked:      beginningAndEnd,

@@ -24,6 +24,7 @@ func (gs *Groups) OnConfigChanged() {
 		case g == nil:
 			g = gs.newGroup(def)
 			gs.table.add(g)
+			gs.setRemovedGroupStopError(def.Name, nil)
 			g.resolveLinks()
 		case !fsm.SameVIPConfig(*g.def, def):
 			g.changeAddresses(def)

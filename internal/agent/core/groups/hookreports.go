@@ -1,6 +1,7 @@
 package groups
 
 import (
+	"errors"
 	"slices"
 	"time"
 
@@ -38,15 +39,22 @@ type hookReporter struct {
 // addStopFailure is called when a stop hook has failed while the group's service may be running.
 func (r *hookReporter) addStopFailure(g *group) {
 	failure, _ := g.stopHookResult()
-	if g.lifecycle.deleted { // the replicated state and the status have no place for it
-		g.LogForGroup(core.Error, "the stop hook of a removed group failed, so its service may still be running; "+
-			"stop it by hand", "state", failure.Hook, "error", failure.Error)
+	if g.lifecycle.deleted { // the replicated state has no place for it
+		g.groups.setRemovedGroupStopError(g.name, errors.New(failure.Error))
 		return
 	}
 	isListed := slices.ContainsFunc(r.stopFailures, func(f fsm.NodeHookResult) bool { return f.Group == g.name })
 	if !isListed && !g.shared.Standalone && len(r.stopFailures) < maxPendingStopFailures {
 		r.stopFailures = append(r.stopFailures, failure)
 	}
+}
+
+// setRemovedGroupStopError reports that the stop hook of a removed group has failed, or with a nil err,
+// withdraws that report.
+func (gs *Groups) setRemovedGroupStopError(group string, err error) {
+	gs.shared.SetGroupProblem(nodestatus.CodeRemovedGroupNotStopped, group,
+		"the stop hook of the removed group "+group+" failed, so its service may still be running; "+
+			"stop it by hand, and restart quorate to clear this report", err)
 }
 
 func (r *hookReporter) addStartFailure(g *group, failure string) {

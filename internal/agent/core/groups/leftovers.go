@@ -88,7 +88,9 @@ func (gs *Groups) onStoredStateRead(ev core.StoredStateRead) {
 	l.services = map[string]*service.Machine{}
 	residues := service.FindResidues(gs.shared.Config, ev.State)
 	for _, def := range ev.State.Document.Groups {
-		if residue := residues[def.Name]; residue.NeedsStop() {
+		// A service can start again under the same assignment, so a record that says otherwise may be outdated.
+		isOwner := ev.State.Assignments[def.Name].Owner == gs.shared.Self.ID
+		if residue := residues[def.Name]; residue.NeedsStop() || isOwner {
 			gs.stopLeftover(def, residue, ev.State)
 		}
 	}

@@ -29,6 +29,9 @@ func (gs *Groups) inheritServices() {
 		} else {
 			g.service.Inherit(residues[g.name])
 		}
+		if g.service.Failure().Hook.IsStop() { // a start hook would clear it before the next report
+			gs.hookReports.addStopFailure(g)
+		}
 		gs.record.isOutdated = gs.record.isOutdated || g.service.HasAny()
 	}
 	gs.record.due = true

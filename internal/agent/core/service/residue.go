@@ -111,7 +111,8 @@ func findLastTenure(cfg *core.Config, current fsm.Assignment, changes []*fsm.Eve
 		return tenure{epoch: current.Epoch, outlastedRun: true}
 	}
 	t := tenure{epoch: longAgo}
-	if len(changes) > 0 && changes[0].Reason == fsm.ReasonFirstOwner {
+	hasWholeHistory := len(changes) > 0 && changes[0].Reason == fsm.ReasonFirstOwner
+	if hasWholeHistory || current.Reason == fsm.ReasonFirstOwner {
 		t.epoch = 0
 	}
 	for _, e := range changes {
