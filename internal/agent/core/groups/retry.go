@@ -135,14 +135,12 @@ func (g *group) updateBackoff() {
 			b.Skip()
 		}
 	default:
-		if g.isServiceStableOnOwner() {
+		since, isServed := g.workingOnOwnerSince()
+		if isServed && g.shared.Since(since) >= service.StableAfter {
 			b.OnStableElsewhere(g.shared.Now)
 		}
-		// An owner that is still starting is spared too, but has no working service yet.
-		if r, _ := g.ownerReport(); r.Phase == election.PhaseServing && g.wouldInterruptOwner() {
+		if isServed && g.shared.Now >= since && g.wouldInterruptOwner() {
 			b.OnWouldInterrupt(g.shared.Now)
-		} else if g.assignment().Owner.IsZero() {
-			b.OnNoOwner()
 		}
 	}
 	g.wakeIfFuture(g.backoffEnd())
@@ -158,7 +156,13 @@ func (g *group) canFailAgain(cause service.Cause) bool {
 
 // backoffEnd returns the end of the backoff that applies now.
 func (g *group) backoffEnd() election.Instant {
-	return g.backoff.End(g.backoff.HasFailed() && g.wouldInterruptOwner())
+	b := &g.backoff
+	if !b.SparesWorkingService() || !g.wouldInterruptOwner() {
+		return b.End(false)
+	}
+	// Wait until the owner's service is known to work, so that the interruption counts.
+	since, _ := g.workingOnOwnerSince()
+	return max(b.End(true), since)
 }
 
 // isBackingOff reports whether this node should not run the service again yet. A new assignment
@@ -225,13 +229,19 @@ func (g *group) wouldInterruptOwner() bool {
 	})
 }
 
-// isServiceStableOnOwner reports whether the service has worked on another node for
-// service.StableAfter. The owner does not report when its health checks first passed, so this node
-// assumes the latest possible time.
-func (g *group) isServiceStableOnOwner() bool {
+// workingOnOwnerSince returns from when the service is known to work on the node that serves the group,
+// unless that node reports a failure first. The owner does not report when its health checks first
+// passed, so this is the end of the longest possible start, and may be in the future.
+func (g *group) workingOnOwnerSince() (_ election.Instant, isServed bool) {
 	r, ok := g.ownerReport()
-	startTime := g.service.Timeout(core.HookActive) + g.ownerCheckTime()
-	return ok && r.HoldsAllVIPs() && r.Since+g.shared.Since(r.ReceivedAt) >= startTime+service.StableAfter
+	if !ok || !r.HoldsAllVIPs() {
+		return 0, false
+	}
+	servedSince := r.ReceivedAt.Add(-r.Since)
+	if checkTime := g.ownerCheckTime(); checkTime > 0 {
+		return servedSince.Add(g.service.Timeout(core.HookActive) + checkTime), true
+	}
+	return servedSince, true
 }
 
 // updateTogether sets the field together of all groups from the cluster configuration.

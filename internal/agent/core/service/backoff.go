@@ -102,10 +102,13 @@ func doubled(previous, first, limit time.Duration) time.Duration {
 // HasFailed reports whether the service failed when this node last ran it.
 func (b *Backoff) HasFailed() bool { return b.Last.Cause != 0 }
 
+// SparesWorkingService reports whether the end of the backoff depends on the owner's service.
+func (b *Backoff) SparesWorkingService() bool { return b.HasFailed() && b.interruptionDelay > 0 }
+
 // End returns when the node may try again. wouldInterrupt says whether the attempt would take the
 // group from a node on which the service works.
 func (b *Backoff) End(wouldInterrupt bool) election.Instant {
-	if wouldInterrupt && b.HasFailed() {
+	if wouldInterrupt && b.SparesWorkingService() {
 		return max(b.until, b.Last.At.Add(b.interruptionDelay))
 	}
 	return b.until
@@ -116,9 +119,6 @@ func (b *Backoff) Skip() { b.until = 0 }
 
 // OnWouldInterrupt records that the next attempt would interrupt a working service.
 func (b *Backoff) OnWouldInterrupt(now election.Instant) { b.wouldInterruptAt = now }
-
-// OnNoOwner records that the group has no owner, so that the next attempt interrupts nothing.
-func (b *Backoff) OnNoOwner() { b.wouldInterruptAt = 0 }
 
 // OnWorking records that the service has worked on this node for the given time. A service that has
 // only just started may yet crash, or may turn out to have interrupted a better one.
