@@ -79,7 +79,9 @@ type JoinServer struct {
 // Serve handles join requests on l until all nodes have joined, the token expires, or too many
 // handshakes have used a wrong secret. Of these three, only the last is reported as an error.
 func (s *JoinServer) Serve(ctx context.Context, l net.Listener) error {
-	defer l.Close()
+	// A second Close would return while the first is in progress, and the port still accepts connections.
+	closeListener := sync.OnceFunc(func() { l.Close() })
+	defer closeListener()
 	cfg, err := config.Load(s.ConfigFile)
 	if err != nil {
 		return err
@@ -94,7 +96,7 @@ func (s *JoinServer) Serve(ctx context.Context, l net.Listener) error {
 	defer cancel()
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	context.AfterFunc(ctx, func() { l.Close() })
+	context.AfterFunc(ctx, closeListener)
 	limiter := connlimit.Limiter{MaxTotal: maxUnauthenticatedConns, MaxPerAddr: maxUnauthenticatedConns / 2}
 	err = limiter.Serve(ctx, l, s.Log, func(conn net.Conn, handshakeDone func()) {
 		defer conn.Close()
