@@ -13,8 +13,11 @@ const (
 	// free.
 	VoteHigh VotePriority = "high"
 	// VoteLow marks a node that may be shut down soon. It votes only if the cluster needs it to have
-	// three voters.
+	// three voters, or if no other node can vote.
 	VoteLow VotePriority = "low"
+	// VoteNone marks a node that is about to leave. It gives up its vote however few voters remain,
+	// provided that a ready member stays, and gets no new one. It requires format version 9.
+	VoteNone VotePriority = "none"
 )
 
 // SetVotePriority is the command that sets the VotePriority of a member. The leader then changes

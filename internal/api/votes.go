@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"slices"
 
 	"github.com/quorate/quorate/fsm"
 )
@@ -12,16 +13,16 @@ import (
 // A VotePriorityRequest is the body of POST /v1/vote-priority, and of the response to it.
 type VotePriorityRequest struct {
 	Node     string           `json:"node"`
-	Priority fsm.VotePriority `json:"priority,omitempty"` // high or low; empty restores the default
+	Priority fsm.VotePriority `json:"priority,omitempty"` // high, low or none; empty restores the default
 }
 
 func (h *handler) handleVotePriority(r *http.Request, req VotePriorityRequest) (any, error) {
 	if req.Node == "" {
 		return nil, httpErrorf(http.StatusBadRequest, `the body must name the node: {"node": "n3", "priority": "low"}`)
 	}
-	if req.Priority != fsm.VoteHigh && req.Priority != fsm.VoteNormal && req.Priority != fsm.VoteLow {
+	if !slices.Contains([]fsm.VotePriority{fsm.VoteHigh, fsm.VoteNormal, fsm.VoteLow, fsm.VoteNone}, req.Priority) {
 		return nil, httpErrorf(http.StatusBadRequest,
-			`invalid priority %q: use "high" or "low", or omit it for the default`, req.Priority)
+			`invalid priority %q: use "high", "low" or "none", or omit it for the default`, req.Priority)
 	}
 	err := h.agent.SetVotePriority(r.Context(), req.Node, req.Priority)
 	command := fmt.Sprintf("set the vote priority of %s to %s", req.Node, cmp.Or(req.Priority, "the default"))

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/termui"
@@ -246,7 +247,11 @@ func MemberLabels(st nodestatus.Status, m nodestatus.MemberStatus) string {
 	if m.Drained {
 		labels = append(labels, "drained")
 	}
-	if m.VotePriority != "" {
+	switch fsm.VotePriority(m.VotePriority) {
+	case fsm.VoteNormal:
+	case fsm.VoteNone:
+		labels = append(labels, "leaving")
+	default:
 		labels = append(labels, m.VotePriority+" vote priority")
 	}
 	if m.KeepsConnections {

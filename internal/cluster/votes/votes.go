@@ -16,7 +16,25 @@ const (
 	// PriorityLevel is the cluster format version that introduced vote priorities. A leader of an
 	// earlier release would promote every demoted node again.
 	PriorityLevel = 8
+	// SingleVoterLevel is the cluster format version from which priorities can leave fewer than three
+	// voters. A leader of an earlier release would promote a second voter of low priority again, and
+	// does not know fsm.VoteNone.
+	SingleVoterLevel = 9
 )
+
+// RequiredLevel returns the cluster format version from which a node can be given priority p.
+func RequiredLevel(p fsm.VotePriority) uint8 {
+	if p == fsm.VoteNone {
+		return SingleVoterLevel
+	}
+	return PriorityLevel
+}
+
+// A Cluster is the input of the rule.
+type Cluster struct {
+	Level uint8 // the cluster format version
+	Nodes []Node
+}
 
 // A Node is a member or witness of the cluster, or a removed node that still votes.
 type Node struct {
@@ -42,53 +60,72 @@ const (
 // Next returns the next change of the voters, and the index of the node that it applies to. It takes
 // the first of these steps that is possible:
 //
-//  1. Demote a voter of low priority.
+//  1. Demote a voter of priority none or low, if three other voters are ready.
 //  2. Promote the ready node of the highest priority, if a vote is free for it.
-//  3. If all votes are taken, demote a voter of normal priority for a ready node of high priority.
+//  3. Demote a voter of priority none, or the one of two voters that has a low priority.
+//  4. If all votes are taken, demote a voter of normal priority for a ready node of high priority.
 //
-// No step undoes another while the nodes stay as they are: a demotion leaves three voters, so there
-// is no free vote for a node of low priority, and step 2 gives the vote that step 3 has freed to a
-// node of high priority.
-func Next(nodes []Node) (Action, int) {
-	if i := findDemotable(nodes, fsm.VoteLow); i >= 0 {
+// Step 3 follows step 2, so that the cluster keeps three voters whenever it can. No step undoes
+// another while the nodes stay as they are: a demotion leaves no free vote for a node of low
+// priority, and step 2 gives the vote that step 4 has freed to a node of high priority.
+func (c Cluster) Next() (Action, int) {
+	if i := c.findLeaving(MinTolerant); i >= 0 {
 		return Demote, i
 	}
-	best := findCandidate(nodes)
-	if best < 0 {
-		return None, -1
+	if i := c.findDemotable(fsm.VoteLow, MinTolerant); i >= 0 {
+		return Demote, i
 	}
-	voters := count(nodes, func(n Node) bool { return n.Voter })
-	staying := count(nodes, func(n Node) bool { return n.Voter && !n.Removed })
-	if voters < election.MaxVoters && HasFreeVote(nodes[best].Priority, staying) {
+	best := c.findCandidate()
+	voters := c.count(isVoter)
+	if best >= 0 && voters < election.MaxVoters && c.HasFreeVote(c.Nodes[best].Priority) {
 		return Promote, best
 	}
-	if staying < election.MaxVoters || nodes[best].Priority != fsm.VoteHigh {
+	if i := c.findLeaving(1); i >= 0 {
+		return Demote, i
+	}
+	if i := c.findDemotable(fsm.VoteLow, 1); i >= 0 && voters == 2 && c.prefersSingleVoter() {
+		return Demote, i
+	}
+	if best < 0 || c.Nodes[best].Priority != fsm.VoteHigh || c.count(isStayingVoter) < election.MaxVoters {
 		return None, -1
 	}
 	// A mere preference must not cost a working vote while the cluster already lacks one.
-	allReady := count(nodes, isReadyVoter) == voters
-	if i := findDemotable(nodes, fsm.VoteNormal); i >= 0 && (allReady || !nodes[i].Alive) {
+	allReady := c.count(isReadyVoter) == voters
+	if i := c.findDemotable(fsm.VoteNormal, MinTolerant); i >= 0 && (allReady || !c.Nodes[i].Alive) {
 		return Demote, i
 	}
 	return None, -1
 }
 
-// HasFreeVote reports whether a cluster with the given number of voters has a vote for another
-// node of priority p.
+// HasFreeVote reports whether the cluster has a vote for another node of priority p.
 //
 // Unreachable voters count. Adding a node that is about to leave to three voters of which one has
-// failed would only make the quorum depend on that node.
-func HasFreeVote(p fsm.VotePriority, voters int) bool {
-	if p == fsm.VoteLow {
-		return voters < MinTolerant
+// failed would only make the quorum depend on that node, and so would adding it to a single voter.
+func (c Cluster) HasFreeVote(p fsm.VotePriority) bool {
+	staying := c.count(isStayingVoter)
+	switch {
+	case p == fsm.VoteNone:
+		return false
+	case p != fsm.VoteLow:
+		return staying < election.MaxVoters
+	case c.Level >= SingleVoterLevel && staying == 1:
+		return false
 	}
-	return voters < election.MaxVoters
+	return staying < MinTolerant && !c.prefersSingleVoter()
+}
+
+// prefersSingleVoter reports whether two voters stay, of which only one has a low priority and the
+// other is a member. Two voters tolerate no failure, so the low one could only take the quorum away.
+func (c Cluster) prefersSingleVoter() bool {
+	isLow := func(n Node) bool { return isStayingVoter(n) && n.Priority == fsm.VoteLow }
+	isMember := func(n Node) bool { return isStayingVoter(n) && !n.Witness }
+	return c.Level >= SingleVoterLevel && c.count(isStayingVoter) == 2 && c.count(isMember) == 2 && c.count(isLow) == 1
 }
 
 // findCandidate returns the first ready non-voter of the highest priority, or -1.
-func findCandidate(nodes []Node) int {
+func (c Cluster) findCandidate() int {
 	for _, p := range [...]fsm.VotePriority{fsm.VoteHigh, fsm.VoteNormal, fsm.VoteLow} {
-		for i, n := range nodes {
+		for i, n := range c.Nodes {
 			if !n.Voter && n.Ready && n.Priority == p {
 				return i
 			}
@@ -97,29 +134,42 @@ func findCandidate(nodes []Node) int {
 	return -1
 }
 
+// findLeaving is findDemotable for the voters of priority none. They keep their votes unless a ready
+// member stays, so that a cluster whose nodes all stop resumes as it was. That member must already
+// vote before fewer than three voters are left.
+func (c Cluster) findLeaving(minReady int) int {
+	canTakeOver := func(n Node) bool {
+		return isStaying(n) && n.Ready && !n.Witness && (n.Voter || minReady >= MinTolerant)
+	}
+	if c.count(canTakeOver) == 0 {
+		return -1
+	}
+	return c.findDemotable(fsm.VoteNone, minReady)
+}
+
 // findDemotable returns the voter of priority p that is the easiest to spare, or -1 if the cluster
 // can spare none. A witness is never demoted, because voting is all that it does.
-func findDemotable(nodes []Node, p fsm.VotePriority) int {
+func (c Cluster) findDemotable(p fsm.VotePriority, minReady int) int {
 	best := -1
-	for i, n := range nodes {
-		if !n.Voter || n.Removed || n.Witness || n.Priority != p || !canSpare(nodes, n) {
+	for i, n := range c.Nodes {
+		if !n.Voter || n.Removed || n.Witness || n.Priority != p || !c.canSpare(n, minReady) {
 			continue
 		}
-		if best < 0 || demotionCost(n) < demotionCost(nodes[best]) {
+		if best < 0 || demotionCost(n) < demotionCost(c.Nodes[best]) {
 			best = i
 		}
 	}
 	return best
 }
 
-// canSpare reports whether at least three other voters are ready, and are a majority without voter.
-func canSpare(nodes []Node, voter Node) bool {
-	others := count(nodes, func(n Node) bool { return n.Voter }) - 1
-	ready := count(nodes, isReadyVoter)
+// canSpare reports whether at least minReady other voters are ready, and are a majority without voter.
+func (c Cluster) canSpare(voter Node, minReady int) bool {
+	others := c.count(isVoter) - 1
+	ready := c.count(isReadyVoter)
 	if isReadyVoter(voter) {
 		ready--
 	}
-	return ready >= MinTolerant && ready > others/2
+	return ready >= minReady && ready > others/2
 }
 
 // demotionCost orders voters. The vote of an unreachable node only raises the size of the quorum,
@@ -134,10 +184,13 @@ func demotionCost(n Node) int {
 	return 0
 }
 
-func isReadyVoter(n Node) bool { return n.Voter && n.Ready && !n.Removed }
+func isVoter(n Node) bool        { return n.Voter }
+func isReadyVoter(n Node) bool   { return n.Voter && n.Ready && !n.Removed }
+func isStaying(n Node) bool      { return !n.Removed && n.Priority != fsm.VoteNone }
+func isStayingVoter(n Node) bool { return n.Voter && isStaying(n) }
 
-func count(nodes []Node, match func(Node) bool) (total int) {
-	for _, n := range nodes {
+func (c Cluster) count(match func(Node) bool) (total int) {
+	for _, n := range c.Nodes {
 		if match(n) {
 			total++
 		}

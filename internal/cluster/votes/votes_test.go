@@ -11,8 +11,8 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// parse reads one word for each node: v is a voter and n a non-voter, + and - are the priorities, L
-// is the leader, W a witness, R removed, x unreachable, and s alive but still starting.
+// parse reads one word for each node: v is a voter and n a non-voter, + - and 0 are the priorities,
+// L is the leader, W a witness, R removed, x unreachable, and s alive but still starting.
 func parse(text string) (nodes []Node) {
 	for word := range strings.FieldsSeq(text) {
 		has := func(flags string) bool { return strings.ContainsAny(word, flags) }
@@ -23,6 +23,8 @@ func parse(text string) (nodes []Node) {
 			n.Priority = fsm.VoteHigh
 		} else if has("-") {
 			n.Priority = fsm.VoteLow
+		} else if has("0") {
+			n.Priority = fsm.VoteNone
 		}
 		nodes = append(nodes, n)
 	}
@@ -31,26 +33,31 @@ func parse(text string) (nodes []Node) {
 
 // converge makes all changes, and returns them as +N and -N, counting the nodes from 1. It checks
 // the limits on each step, and that no node changes twice.
-func converge(t *testing.T, text string) string {
+func converge(t *testing.T, level uint8, text string) (changes string, result Cluster) {
 	t.Helper()
-	nodes := parse(text)
+	c := Cluster{Level: level, Nodes: parse(text)}
 	var steps []string
 	var changed []int
-	for action, i := Next(nodes); action != None; action, i = Next(nodes) {
-		nodes[i].Voter = action == Promote
+	for action, i := c.Next(); action != None; action, i = c.Next() {
+		n := &c.Nodes[i]
+		n.Voter = action == Promote
 		steps = append(steps, fmt.Sprint(map[Action]string{Promote: "+", Demote: "-"}[action], i+1))
 		if slices.Contains(changed, i) {
 			t.Fatalf("changes for %q = %v, want at most one for each node", text, steps)
 		}
 		changed = append(changed, i)
-		voters := count(nodes, func(n Node) bool { return n.Voter })
-		ready := count(nodes, isReadyVoter)
-		if voters > election.MaxVoters || action == Demote && (ready < 3 || 2*ready <= voters) {
-			t.Fatalf("changes %v for %q leave %d of %d voters ready, want a majority, at least 3, of at most 7",
-				steps, text, ready, voters)
+		voters := c.count(isVoter)
+		ready := c.count(isReadyVoter)
+		minReady := MinTolerant
+		if n.Priority == fsm.VoteNone || level >= SingleVoterLevel && voters == 1 {
+			minReady = 1
+		}
+		if voters > election.MaxVoters || action == Demote && (ready < minReady || 2*ready <= voters) {
+			t.Fatalf("changes %v for %q leave %d of %d voters ready, want a majority, at least %d, of at most 7",
+				steps, text, ready, voters, minReady)
 		}
 	}
-	return strings.Join(steps, " ")
+	return strings.Join(steps, " "), c
 }
 
 func TestNext(t *testing.T) {
@@ -79,8 +86,85 @@ func TestNext(t *testing.T) {
 		{"high priority is not ready", "v v v v v v v n+s", ""},
 		{"all have high priority", "v+ v+ v+ v+ v+ v+ v+ n+", ""},
 	} {
-		if got := converge(t, tc.nodes); got != tc.want {
+		for _, level := range []uint8{PriorityLevel, SingleVoterLevel} {
+			if got, _ := converge(t, level, tc.nodes); got != tc.want {
+				t.Errorf("%s: changes for %q at level %d = %q, want %q", tc.name, tc.nodes, level, got, tc.want)
+			}
+		}
+	}
+}
+
+func TestTwoVoters(t *testing.T) {
+	for _, tc := range []struct{ name, nodes, want, wantBefore string }{
+		{"one is cordoned", "v v-", "-2", ""},
+		{"the leader is cordoned", "v-L v+", "-1", ""},
+		{"both are cordoned", "v- v-", "", ""},
+		{"the other is not ready", "vs v-", "", ""},
+		{"the other is a witness", "vW v-", "", ""},
+		{"a witness needs a third voter", "vW v- n-", "+3", "+3"},
+		{"no second voter is cordoned", "v n-", "", "+2"},
+		{"nor is one added to a cordoned voter", "v- n-", "", "+2"},
+		{"the only vote moves", "v- n", "+2 -1", "+2"},
+		{"a third voter is better", "v v- n", "+3", "+3"},
+		{"a cordoned third voter is not", "v v- n-", "-2", "+3"},
+		{"a cordoned node is the third voter", "v n n-", "+2 +3", "+2 +3"},
+	} {
+		for level, want := range map[uint8]string{SingleVoterLevel: tc.want, PriorityLevel: tc.wantBefore} {
+			if got, _ := converge(t, level, tc.nodes); got != want {
+				t.Errorf("%s: changes for %q at level %d = %q, want %q", tc.name, tc.nodes, level, got, want)
+			}
+		}
+	}
+}
+
+func TestLeavingVoters(t *testing.T) {
+	for _, tc := range []struct{ name, nodes, want string }{
+		{"seven to one", "v0L v0 v0 v0 v0 v0 v", "-2 -3 -4 -5 -6 -1"},
+		{"three to two", "v v v0", "-3"},
+		{"a replacement comes first", "v v v0 n", "+4 -3"},
+		{"seven to three others", "v0L v0 v0 v0 v0 v0 v0 n n n", "-2 -3 -4 -5 +8 -6 +9 -7 +10 -1"},
+		{"all leave", "v0 v0 v0 v0 v0", ""},
+		{"the node that stays is not ready", "v0 v0 v0 v0 vs", ""},
+		{"only a witness stays", "v0 v0 vW", ""},
+		{"only a cordoned node stays", "v0 n-", "+2 -1"},
+		{"a cordoned node is not the second voter", "v v0 n-", "-2"},
+		{"one of the two that stay is cordoned", "v v- v0 n-", "-3 -2"},
+		{"a cordoned voter is the third", "v v v- v0", "-4"},
+		{"the others are no majority", "v vx v0", ""},
+		{"an unreachable voter goes first", "v v0 v0x", "-3 -2"},
+		{"a leaving node is not promoted", "v n0", ""},
+	} {
+		if got, _ := converge(t, SingleVoterLevel, tc.nodes); got != tc.want {
 			t.Errorf("%s: changes for %q = %q, want %q", tc.name, tc.nodes, got, tc.want)
+		}
+	}
+}
+
+// The grace period of the Kubernetes pods allows for this many changes of the voters.
+func TestLeavingTakesAtMostTenChanges(t *testing.T) {
+	rng := rand.New(rand.NewPCG(2, 2))
+	pick := func(of ...string) string { return of[rng.IntN(len(of))] }
+	for range 20000 {
+		text := "v0L" + strings.Repeat(" v0", rng.IntN(election.MaxVoters))
+		for strings.Count(text, "v") < election.MaxVoters && rng.IntN(3) > 0 {
+			text += " v" + pick("", "+", "-")
+		}
+		for range 1 + rng.IntN(9) {
+			text += " n" + pick("", "+", "-")
+		}
+		changes, result := converge(t, SingleVoterLevel, text)
+		needed := 0
+		for i, n := range result.Nodes {
+			if n.Priority != fsm.VoteNone {
+				continue
+			}
+			if n.Voter {
+				t.Fatalf("changes for %q = %q, want node %d demoted", text, changes, i+1)
+			}
+			needed = max(needed, 1+slices.Index(strings.Fields(changes), fmt.Sprint("-", i+1)))
+		}
+		if needed > 10 {
+			t.Fatalf("changes for %q = %q, want every leaving node demoted by the tenth", text, changes)
 		}
 	}
 }
@@ -89,13 +173,18 @@ func TestRandomClustersConverge(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 1))
 	pick := func(of ...string) string { return of[rng.IntN(len(of))] }
 	for range 20000 {
-		text := "vL" + pick("", "+", "-")
+		level := uint8(PriorityLevel + rng.IntN(2))
+		none := ""
+		if level >= SingleVoterLevel {
+			none = "0"
+		}
+		text := "vL" + pick("", "+", "-", none)
 		for range rng.IntN(election.MaxVoters) {
-			text += " v" + pick("", "", "+", "-", "-", "W", "R") + pick("", "", "", "", "x", "s")
+			text += " v" + pick("", "", "+", "-", "-", none, none, "W", "R") + pick("", "", "", "", "x", "s")
 		}
 		for range rng.IntN(6) {
-			text += " n" + pick("", "+", "-") + pick("", "", "x", "s")
+			text += " n" + pick("", "+", "-", none) + pick("", "", "x", "s")
 		}
-		converge(t, text)
+		converge(t, level, text)
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/quorate/quorate/election"
-	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/initsys"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
@@ -230,7 +229,7 @@ func unreachableFinding(s nodestatus.Status, m nodestatus.MemberStatus) Finding 
 	case m.UDPBlocked && !m.Indirect:
 		f.Message += ": " + udpBlockedMessage(s, m)
 		f.Advice = udpBlockedAdvice(s, m)
-	case !m.Voter && m.Version != "" && fsm.VotePriority(m.VotePriority) != fsm.VoteLow:
+	case !m.Voter && m.Version != "" && !mayLeave(m):
 		// The node is visible through gossip, but does not take part in leases yet.
 		f = newFinding("joining", Warning, "node "+name+" is joining",
 			"wait until `quorate members` shows READY yes").about(m.Name)

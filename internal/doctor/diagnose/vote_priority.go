@@ -8,28 +8,9 @@ import (
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
-// awaitsVote reports whether m has no vote, although the cluster has one for it.
-func awaitsVote(s nodestatus.Status, m nodestatus.MemberStatus) bool {
-	voters, _ := s.VoterCounts()
-	return !m.Voter && votes.HasFreeVote(fsm.VotePriority(m.VotePriority), voters)
-}
-
-// isPassingVotesOn reports whether a free vote is likely to be on its way from a demoted node to one
-// of several candidates. That is routine, and must not make all of them unready at once.
-func isPassingVotesOn(s nodestatus.Status) bool {
-	counts := map[fsm.VotePriority]int{}
-	for _, m := range s.Members {
-		counts[fsm.VotePriority(m.VotePriority)]++
-	}
-	voters, _ := s.VoterCounts()
-	usesPriorities := counts[fsm.VoteNormal] < len(s.Members)
-	candidates := len(s.Members) - counts[fsm.VoteLow]
-	return usesPriorities && voters >= votes.MinTolerant && candidates > election.MaxVoters
-}
-
-// nextDemotion returns the name of the voter that the leader is about to demote, or "".
-func nextDemotion(s nodestatus.Status) string {
-	action, i := votes.Next(slicesx.Map(s.Members, func(m nodestatus.MemberStatus) votes.Node {
+// voteView returns the input of the rule by which the leader changes the voters.
+func voteView(s nodestatus.Status) votes.Cluster {
+	nodes := slicesx.Map(s.Members, func(m nodestatus.MemberStatus) votes.Node {
 		return votes.Node{
 			Priority: fsm.VotePriority(m.VotePriority),
 			Voter:    m.Voter,
@@ -38,7 +19,49 @@ func nextDemotion(s nodestatus.Status) string {
 			Alive:    m.Alive,
 			Ready:    m.Alive && m.Ready && !m.Lagging,
 		}
-	}))
+	})
+	return votes.Cluster{Level: s.FormatVersion, Nodes: nodes}
+}
+
+// awaitsVote reports whether m has no vote, although the cluster has one for it.
+func awaitsVote(s nodestatus.Status, m nodestatus.MemberStatus) bool {
+	return !m.Voter && voteView(s).HasFreeVote(fsm.VotePriority(m.VotePriority))
+}
+
+// mayLeave reports whether the vote priority of m says that it may be shut down soon.
+func mayLeave(m nodestatus.MemberStatus) bool {
+	p := fsm.VotePriority(m.VotePriority)
+	return p == fsm.VoteLow || p == fsm.VoteNone
+}
+
+// demotedMembers returns the names of the members that have no vote because they may be shut down soon.
+func demotedMembers(s nodestatus.Status) (names []string) {
+	for _, m := range s.Members {
+		if !m.Voter && mayLeave(m) && !awaitsVote(s, m) {
+			names = append(names, m.Name)
+		}
+	}
+	return names
+}
+
+// isPassingVotesOn reports whether a free vote is likely to be on its way from a demoted node to one
+// of several candidates. That is routine, and must not make all of them unready at once.
+func isPassingVotesOn(s nodestatus.Status) bool {
+	usesPriorities := false
+	candidates := 0
+	for _, m := range s.Members {
+		usesPriorities = usesPriorities || fsm.VotePriority(m.VotePriority) != fsm.VoteNormal
+		if !mayLeave(m) {
+			candidates++
+		}
+	}
+	voters, _ := s.VoterCounts()
+	return usesPriorities && voters >= votes.MinTolerant && candidates > election.MaxVoters
+}
+
+// nextDemotion returns the name of the voter that the leader is about to demote, or "".
+func nextDemotion(s nodestatus.Status) string {
+	action, i := voteView(s).Next()
 	if action != votes.Demote {
 		return ""
 	}

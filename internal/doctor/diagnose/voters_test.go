@@ -187,3 +187,22 @@ func TestFaultToleranceHoldsForAnyFailure(t *testing.T) {
 		}
 	}
 }
+
+// A cluster that priorities have shrunk to one voter reports that, but has nothing to wait for.
+func TestSingleVoterByPriority(t *testing.T) {
+	for priority, members := range map[string]int{"low": 2, "none": 7} {
+		s := nodestatus.Status{
+			Node: "2", ClusterID: "c", Ready: true, FormatVersion: 9, Members: voters(members), ConfiguredNodes: members,
+		}
+		for i := 1; i < members; i++ {
+			s.Members[i].Voter = false
+			s.Members[i].VotePriority = priority
+		}
+		if got := WaitReason(s); got != "" {
+			t.Errorf("WaitReason() with one voter and the priority %s = %q, want none", priority, got)
+		}
+		if f := voterCountFindings(s); len(f) != 1 || !strings.Contains(f[0].Message, "1 voter, because the vote priority") {
+			t.Errorf("voterCountFindings() with the priority %s = %+v, want one that names the priority", priority, f)
+		}
+	}
+}

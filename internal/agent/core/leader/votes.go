@@ -7,6 +7,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/cluster/votes"
+	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 // SetVotePriority validates a member's new vote priority and returns the command for it.
@@ -15,9 +16,9 @@ func (c *Controller) SetVotePriority(node string, p fsm.VotePriority) (none fsm.
 	if err != nil {
 		return none, err
 	}
-	if level := c.shared.State.Level; level < votes.PriorityLevel {
-		return none, fmt.Errorf("vote priorities require cluster format version %d, and the cluster is at "+
-			"version %d: upgrade every node first", votes.PriorityLevel, level)
+	if level := c.shared.State.Level; level < votes.RequiredLevel(p) {
+		return none, fmt.Errorf("this vote priority requires cluster format version %d, and the cluster is at "+
+			"version %d: upgrade every node first", votes.RequiredLevel(p), level)
 	}
 	if n.Role == fsm.Witness && p != fsm.VoteNormal {
 		return none, fmt.Errorf("node %s is a witness, which keeps its vote until it is removed", node)
@@ -30,19 +31,20 @@ func (m *membership) nextVoteChange() (votes.Action, fsm.Node) {
 	if m.hasNoChoice() || !m.MayChangeVoters() {
 		return votes.None, fsm.Node{}
 	}
-	nodes := m.shared.Nodes()
-	view := make([]votes.Node, 0, len(nodes))
-	for _, n := range nodes {
-		view = append(view, m.voteView(n))
-	}
-	for range len(m.shared.VoterLog.Last.Voters) - m.stayingVoters() {
-		view = append(view, votes.Node{Voter: true, Removed: true})
-	}
-	action, i := votes.Next(view)
+	action, i := m.clusterView().Next()
 	if action == votes.None {
 		return votes.None, fsm.Node{}
 	}
-	return action, nodes[i]
+	return action, m.shared.Nodes()[i]
+}
+
+// clusterView returns the nodes in the order of NodeState.Nodes, followed by the removed voters.
+func (m *membership) clusterView() votes.Cluster {
+	view := slicesx.Map(m.shared.Nodes(), m.voteView)
+	for range len(m.shared.VoterLog.Last.Voters) - m.stayingVoters() {
+		view = append(view, votes.Node{Voter: true, Removed: true})
+	}
+	return votes.Cluster{Level: m.shared.State.Level, Nodes: view}
 }
 
 // hasNoChoice reports whether all nodes have the same priority, and as many vote as can. That is
@@ -79,12 +81,18 @@ func (m *membership) stayingVoters() (count int) {
 	return count
 }
 
-// awaitsVote reports whether n is a live non-voter that will be promoted once it is ready.
-func (m *membership) awaitsVote(n fsm.Node) bool {
-	if m.shared.VoterLog.Last.Has(n.ID) || !m.shared.IsAlive(n.ID) || m.reusesRemovedAddress(n) {
+// awaitsPromotion reports whether a live non-voter will be promoted once it is ready.
+func (m *membership) awaitsPromotion() bool {
+	if len(m.shared.VoterLog.Last.Voters) >= election.MaxVoters {
 		return false
 	}
-	return votes.HasFreeVote(m.shared.State.VotePriorities[n.ID], m.stayingVoters())
+	view := m.clusterView()
+	for i, n := range m.shared.Nodes() {
+		if v := view.Nodes[i]; !v.Voter && v.Alive && !m.reusesRemovedAddress(n) && view.HasFreeVote(v.Priority) {
+			return true
+		}
+	}
+	return false
 }
 
 // demoteVoter revokes the vote of a node that stays in the cluster. A leader does not demote

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/cluster/votes"
 	"github.com/quorate/quorate/tests/testutil/coretest"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
@@ -60,4 +61,27 @@ func TestWitnessHasNoVotePriority(t *testing.T) {
 	if _, err := c.Core.Controller.SetVotePriority(witness.Name, fsm.VoteLow); err == nil {
 		t.Error("SetVotePriority(witness, low) succeeded, want an error")
 	}
+}
+
+// A leader of format version 8 would undo both changes, so they wait until no such node is left.
+func TestSingleVoterNeedsFormatVersion(t *testing.T) {
+	c := coretest.NewCluster(t, 2, 0)
+	c.Apply(fsm.Command{Raise: &fsm.Raise{Level: votes.PriorityLevel}})
+	if _, err := c.Core.Controller.SetVotePriority("n2", fsm.VoteNone); err == nil {
+		t.Error("SetVotePriority(n2, none) succeeded at format version 8, want an error")
+	}
+	c.Apply(must.Get(c.Core.Controller.SetVotePriority("n2", fsm.VoteLow))(t))
+	c.WantRaftCalls("at format version 8", c.Run(2*changeInterval))
+	c.Apply(fsm.Command{Raise: &fsm.Raise{Level: votes.SingleVoterLevel}})
+	c.WantRaftCalls("at format version 9", c.Run(3*changeInterval), "demote n2")
+}
+
+func TestLeavingVotersAreSpaced(t *testing.T) {
+	c := newClusterWithLowPriority(t, 3)
+	for _, name := range []string{"n2", "n3"} {
+		c.Apply(must.Get(c.Core.Controller.SetVotePriority(name, fsm.VoteNone))(t))
+	}
+	c.WantRaftCalls("after the voter change interval", c.Run(changeInterval+200*time.Millisecond), "demote n2")
+	c.WantRaftCalls("before the second interval has passed", c.Run(changeInterval-400*time.Millisecond))
+	c.WantRaftCalls("after the second interval", c.Run(3*changeInterval), "demote n3")
 }
