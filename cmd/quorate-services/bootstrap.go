@@ -32,11 +32,12 @@ const (
 	bootstrapRequestTimeout = 5 * time.Second
 )
 
-// setupCommands are the subcommands that run before the daemon starts.
-var setupCommands = map[string]func(context.Context, []string) error{
+// subcommands run before the daemon starts or stops.
+var subcommands = map[string]func(context.Context, []string) error{
 	"create-key": runCreateKey,
 	"bootstrap":  runBootstrap,
 	"validate":   runValidate,
+	"pre-stop":   runPreStop,
 }
 
 // A bootstrapAPI is the part of the Kubernetes API that the setup commands use.

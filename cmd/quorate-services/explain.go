@@ -85,6 +85,8 @@ func (pl *plan) explainExclusion(a netip.Addr, member string) string {
 		return ""
 	case pl.cordoned[member]:
 		return "the node is cordoned (spec.unschedulable)"
+	case pl.leaving[member]:
+		return "the DaemonSet no longer selects the node"
 	case pl.late[member].vips[a]:
 		return "the container \"services\" of the quorate pod has not closed the VIP's other ports; see its log"
 	}

@@ -35,7 +35,8 @@ func (c *controller) defineFlags(flags *flag.FlagSet) *options {
 	flags.DurationVar(&c.preemptDelay, "preempt", 0,
 		"rebalance VIPs to a node this long after it returns (default: no failback)")
 	flags.BoolVar(&c.syncNodes, "nodes", false,
-		"remove members whose Kubernetes node was deleted, and take the votes of cordoned or departing nodes")
+		"remove members whose Kubernetes node was deleted, and take the votes of nodes that are cordoned, departing, "+
+			"or no longer selected by the DaemonSet")
 	flags.StringVar(&opts.voterSelector, "voter-selector", defaultVoterSelector,
 		"with --nodes, a label selector for the nodes that get the seven votes first. Empty prefers no node")
 	flags.StringVar(&c.namespace, "namespace", "quorate", "the namespace for the controller's own objects")

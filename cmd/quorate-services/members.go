@@ -28,15 +28,23 @@ func findDepartedMembers(
 	st nodestatus.Status, nodes map[string]*corev1.Node,
 ) (addrs []string, gone []nodestatus.MemberStatus) {
 	unmatchedAlive := false
+	var leaving []string
 	for _, m := range st.Members {
-		if n := nodes[m.Name]; n != nil {
+		n := nodes[m.Name]
+		switch {
+		case n == nil:
+			continue
+		case isLeaving(m):
+			leaving = append(leaving, m.Address)
+		default:
 			addrs = append(addrs, m.Address)
-			if n.Name == "" {
-				gone = append(gone, m)
-				unmatchedAlive = unmatchedAlive || m.Alive
-			}
+		}
+		if n.Name == "" {
+			gone = append(gone, m)
+			unmatchedAlive = unmatchedAlive || m.Alive
 		}
 	}
+	addrs = append(addrs, leaving...) // last, because a joining node tries only the first few
 	if unmatchedAlive {
 		return addrs, nil
 	}

@@ -10,9 +10,10 @@ import (
 	"slices"
 	"time"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	typedcorev1 "k8s.io/client-go/kubernetes/typed/core/v1"
+	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 
 	"github.com/quorate/quorate/internal/api"
@@ -31,7 +32,7 @@ const (
 )
 
 // An ownPod does for the daemon in this pod what an operator does on a host after a change of the
-// node address or of the lease.
+// node address or of the lease, and before the node is retired (see leave.go).
 type ownPod struct {
 	name, node    string
 	address       netip.Addr   // the node address in the daemon's configuration file
@@ -39,7 +40,10 @@ type ownPod struct {
 	daemon        daemonClient
 	hostAddrs     func() ([]netip.Addr, error)
 	getNode       func(context.Context, string, metav1.GetOptions) (*corev1.Node, error)
+	getPod        func(context.Context, string, metav1.GetOptions) (*corev1.Pod, error)
+	getDaemonSet  func(context.Context, string, metav1.GetOptions) (*appsv1.DaemonSet, error)
 	deletePod     func(context.Context, string, metav1.DeleteOptions) error
+	caches        *kubeAPI // only for the nodes
 }
 
 // newOwnPod returns nil if this program does not run in a pod of the DaemonSet.
@@ -52,6 +56,7 @@ func (c *controller) newOwnPod(cfg *rest.Config, socket string) (*ownPod, error)
 		address:   address,
 		daemon:    c.daemon,
 		hostAddrs: config.HostAddresses,
+		caches:    &c.kubeAPI,
 	}
 	if p.name == "" || p.node == "" || !address.IsValid() {
 		return nil, nil
@@ -62,12 +67,14 @@ func (c *controller) newOwnPod(cfg *rest.Config, socket string) (*ownPod, error)
 	// client has its own connection, and replaces it after a timeout.
 	cfg = rest.CopyConfig(cfg)
 	cfg.NextProtos = []string{"http/1.1"}
-	client, err := typedcorev1.NewForConfig(cfg)
+	client, err := kubernetes.NewForConfig(cfg)
 	if err != nil {
 		return nil, err
 	}
-	p.getNode = client.Nodes().Get
-	p.deletePod = client.Pods(c.namespace).Delete
+	p.getNode = client.CoreV1().Nodes().Get
+	p.getPod = client.CoreV1().Pods(c.namespace).Get
+	p.getDaemonSet = client.AppsV1().DaemonSets(c.namespace).Get
+	p.deletePod = client.CoreV1().Pods(c.namespace).Delete
 	return p, nil
 }
 

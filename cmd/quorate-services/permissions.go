@@ -101,6 +101,12 @@ func (c *controller) permissions() []permission {
 			name:      "quorate-members",
 			neededFor: "--nodes",
 		})
+		const leaveNeededFor = "giving up the vote of a node that leaves the DaemonSet"
+		get := []string{"get"}
+		all = append(all,
+			permission{verbs: get, resource: "pods", namespace: c.namespace, neededFor: leaveNeededFor},
+			permission{verbs: get, group: "apps", resource: "daemonsets", namespace: c.namespace, neededFor: leaveNeededFor},
+		)
 	}
 	return all
 }

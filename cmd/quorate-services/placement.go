@@ -20,6 +20,7 @@ type nodeStates struct {
 	// Cordoned members get a VIP only if no other member can serve it. So do members whose kubelet
 	// reports that it is not ready, but they keep the VIPs that they have.
 	cordoned, notReady map[string]bool
+	leaving            map[string]bool // about to lose their pod for good, and avoided like cordoned members
 	unreachable        map[string]bool
 	drained            map[string]bool   // by `quorate drain`
 	nodeNames          map[string]string // empty for a member without a Kubernetes node
@@ -36,6 +37,7 @@ func classifyNodes(
 		excludedNodes: map[string]bool{},
 		cannotForward: map[string]string{},
 		cordoned:      map[string]bool{},
+		leaving:       map[string]bool{},
 		notReady:      map[string]bool{},
 		drained:       map[string]bool{},
 		nodeNames:     map[string]string{},
@@ -62,6 +64,7 @@ func classifyNodes(
 		_, labeled := n.Labels[corev1.LabelNodeExcludeBalancers]
 		s.excludedNodes[m.Name] = labeled && !ignoreExcludeLabel || s.cannotForward[m.Name] != ""
 		s.cordoned[m.Name] = n.Spec.Unschedulable
+		s.leaving[m.Name] = isLeaving(m)
 		s.unreachable[m.Name] = !m.Alive
 		s.drained[m.Name] = m.Drained
 		s.nodeNames[m.Name] = n.Name
@@ -212,7 +215,7 @@ func (s *nodeStates) isUsable(node string) bool {
 // isAvoided reports whether g should be on the node only as a last resort.
 func (s *nodeStates) isAvoided(g *group, node string) bool {
 	unprepared := s.notReady[node] || s.late[node].vips[g.addr]
-	return s.cordoned[node] || unprepared && node != g.owner
+	return s.cordoned[node] || s.leaving[node] || unprepared && node != g.owner
 }
 
 // selectNodes returns the nodes among capable that may hold g. An avoided node is included only if

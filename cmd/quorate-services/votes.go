@@ -57,12 +57,35 @@ func (c *controller) syncVotePriorities(ctx context.Context, st nodestatus.Statu
 	if !c.syncNodes || st.FormatVersion < votes.PriorityLevel {
 		return nil
 	}
+	return c.setVotePriorities(ctx, st, func(m nodestatus.MemberStatus) bool { return !isLeaving(m) })
+}
+
+// restoreOwnVotePriority undoes the priority none that an earlier pod on this node has set. Only
+// the node's own instance knows whether its pod is going to stay.
+func (c *controller) restoreOwnVotePriority(ctx context.Context, st nodestatus.Status) error {
+	hasReturned := func(m nodestatus.MemberStatus) bool { return m.Name == st.Node && isLeaving(m) }
+	if !c.syncNodes || c.isTerminating.Load() || !c.cachesSynced() || !slices.ContainsFunc(st.Members, hasReturned) {
+		return nil
+	}
+	return c.setVotePriorities(ctx, st, hasReturned)
+}
+
+// isLeaving reports whether the node of a member has left the DaemonSet.
+func isLeaving(m nodestatus.MemberStatus) bool {
+	return fsm.VotePriority(m.VotePriority) == fsm.VoteNone
+}
+
+// setVotePriorities gives the matching members the priority that their Kubernetes node calls for.
+func (c *controller) setVotePriorities(
+	ctx context.Context, st nodestatus.Status, match func(nodestatus.MemberStatus) bool,
+) error {
 	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
 	priorities := votePriorities(c.nodesByMemberName(st), c.voterSelector)
-	for _, m := range st.Members {
+	for _, m := range filter(st.Members, match) {
 		want, ok := priorities[m.Name]
-		if !ok || want == fsm.VotePriority(m.VotePriority) {
+		isCurrent := !ok && !isLeaving(m) || want == fsm.VotePriority(m.VotePriority)
+		if isCurrent {
 			continue
 		}
 		if err := c.daemon.SetVotePriority(ctx, m.Name, want); err != nil {

@@ -34,7 +34,7 @@ const (
 	stepTimeout = 5 * time.Minute
 )
 
-// A podLab is a complete Kubernetes cluster in namespaces: a control plane, and four nodes with a
+// A podLab is a complete Kubernetes cluster in namespaces: a control plane, and nodes with a
 // kubelet, containerd and kube-proxy each.
 type podLab struct {
 	t      *testing.T
@@ -57,9 +57,13 @@ type kubeNode struct {
 	init   *lab.Process // nil while the machine is off
 }
 
-// startPodLab starts the cluster with the images quorate:latest and quorate:next of this checkout,
+// startPodLab starts four nodes with the images quorate:latest and quorate:next of this checkout,
 // and quorate:COMMIT for each of the given releases.
 func startPodLab(t *testing.T, releases ...string) *podLab {
+	return startPodLabOfSize(t, 4, releases...)
+}
+
+func startPodLabOfSize(t *testing.T, size int, releases ...string) *podLab {
 	if *programs == "" || *runtimePath == "" {
 		t.Skip("this test needs Kubernetes and a container runtime; run make kubernetes-test")
 	}
@@ -73,7 +77,7 @@ func startPodLab(t *testing.T, releases ...string) *podLab {
 	p.api = must.Get(l.AddHost("api", 110))(t)
 	p.client = must.Get(l.AddHost("client", 111))(t)
 	p.buildImages(releases)
-	for i := 1; i <= 4; i++ {
+	for i := 1; i <= size; i++ {
 		name := fmt.Sprint("n", i)
 		p.nodes = append(p.nodes, &kubeNode{name: name, number: i, disk: filepath.Join(p.dir, name)})
 	}

@@ -14,7 +14,7 @@ func TestShrinkNodePool(t *testing.T) {
 	in := &installation{podLab: startPodLab(t)}
 	in.run("kubectl", "label", "node", "n1", "pool=system")
 	in.run(helmArgs("install", "--create-namespace", "--set=services.voterSelector=pool in (system)",
-		"--set=services.extraArgs={--pool=10.0.0.208/28}")...)
+		poolArgs)...)
 	in.exposeWeb()
 	in.awaitRollout()
 	in.awaitVotePriority(in.nodes[0], fsm.VoteHigh)

@@ -37,6 +37,9 @@ rules:
   - {apiGroups: [""], resources: [configmaps], resourceNames: [quorate-members], verbs: [patch]}
   - {apiGroups: [""], resources: [configmaps], resourceNames: [quorate-services-state], verbs: [get, list, watch, patch]}
   - {apiGroups: [metallb.io], resources: [servicel2statuses, servicel2statuses/status], verbs: [create, patch, delete]}
+  # A terminating pod reads itself and its DaemonSet, to learn whether it is going to be replaced.
+  - {apiGroups: [""], resources: [pods], verbs: [get]}
+  - {apiGroups: [apps], resources: [daemonsets], verbs: [get]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

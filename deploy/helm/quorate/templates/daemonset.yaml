@@ -29,7 +29,7 @@ spec:
       {{- with .Values.affinity }}
       affinity: {{ toJson . }}
       {{- end }}
-      terminationGracePeriodSeconds: 15
+      terminationGracePeriodSeconds: 300
       serviceAccountName: quorate-services
       automountServiceAccountToken: false
       initContainers:
@@ -79,6 +79,7 @@ spec:
           volumeMounts:
             - {name: run, mountPath: /run/quorate}
             - {name: api, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
+            - {name: pod, mountPath: /run/quorate-pod, readOnly: true}
         - name: quorate
           {{- include "quorate.image" . | nindent 10 }}
           args: [run, --config, /run/quorate/quorate.yaml]
@@ -93,12 +94,16 @@ spec:
           readinessProbe:
             httpGet: {host: 127.0.0.1, port: 7961, path: /readyz}
             periodSeconds: 2
+          lifecycle: {preStop: {exec: {command: [/usr/bin/quorate-services, pre-stop]}}}
           volumeMounts:
+            - {name: pod, mountPath: /run/quorate-pod, readOnly: true}
             - {name: config, mountPath: /etc/quorate, readOnly: true}
             - {name: key, mountPath: /key, readOnly: true}
             - {name: data, mountPath: /var/lib/quorate}
             - {name: run, mountPath: /run/quorate}
       volumes:
+        - name: pod
+          emptyDir: {}
         - name: api
           projected:
             sources:
