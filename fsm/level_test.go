@@ -3,6 +3,7 @@ package fsm
 import (
 	"bytes"
 	"errors"
+	"os"
 	"testing"
 	"time"
 
@@ -133,4 +134,18 @@ func FuzzDecodeState(f *testing.F) {
 			t.Fatalf("snapshot after a round trip = %s, %v; want %s", second, err, first)
 		}
 	})
+}
+
+// TestLevel9Fixture checks that the log entry and the snapshot of a leaving node stay readable.
+func TestLevel9Fixture(t *testing.T) {
+	entry, snapshot, _ := bytes.Cut(bytes.TrimSpace(must.Get(os.ReadFile("testdata/level9.txt"))(t)), []byte("\n"))
+	command := must.Get(DecodeCommand(entry))(t)
+	stored := must.Get(DecodeState(snapshot))(t)
+	if got := stored.VotePriorities[command.SetVotePriority.Node]; got != VoteNone {
+		t.Errorf("vote priority in the snapshot = %q, want none", got)
+	}
+	replayed := mustApply(t, mustApply(t, formed(t, web), raise(9)), command)
+	if got := must.Get(replayed.Encode())(t); !bytes.Equal(got, snapshot) {
+		t.Errorf("snapshot after the log entry:\n got %s\nwant %s", got, snapshot)
+	}
 }

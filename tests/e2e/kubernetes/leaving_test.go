@@ -63,6 +63,8 @@ func TestNarrowSevenNodesToOne(t *testing.T) {
 	in.run("kubectl", "-n", "quorate", "rollout", "status", "daemonset/quorate", "--timeout="+stepTimeout.String())
 	in.run("kubectl", "-n", "quorate", "exec", "ds/quorate", "-c", "quorate", "--", "quorate", "status", "--wait", "2m")
 	in.await("the Service responds after the rollout", in.isServed)
+	removed, _ := slicesx.Find(in.nodes, func(n *kubeNode) bool { return n != staying })
+	in.run("kubectl", "-n", "quorate", "exec", "ds/quorate", "-c", "quorate", "--", "quorate", "remove", removed.name)
 
 	in.run(helmArgs("upgrade", poolArgs)...)
 	in.awaitRollout()
