@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/initsys"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
@@ -226,6 +227,9 @@ func unreachableFinding(s nodestatus.Status, m nodestatus.MemberStatus) Finding 
 		f.Message = "node " + name + " came back with a new data_dir, but the cluster expects the old one"
 		f.Advice = fmt.Sprintf("if the old data_dir is lost, run `quorate remove %s`; the node then rejoins automatically",
 			m.Name)
+	case fsm.VotePriority(m.VotePriority) == fsm.VoteNone && !m.Indirect:
+		f.Message += ": it has left, but is still a member"
+		f.Advice = fmt.Sprintf("run `quorate remove %s`, unless the node is going to return", m.Name)
 	case m.UDPBlocked && !m.Indirect:
 		f.Message += ": " + udpBlockedMessage(s, m)
 		f.Advice = udpBlockedAdvice(s, m)

@@ -206,3 +206,11 @@ func TestSingleVoterByPriority(t *testing.T) {
 		}
 	}
 }
+
+func TestAdviceForNodeThatHasLeft(t *testing.T) {
+	s := nodestatus.Status{Node: "1", Members: voters(3)}
+	left := nodestatus.MemberStatus{Name: "4", Version: "1.0.0", VotePriority: "none"}
+	if f := unreachableFinding(s, left); !strings.HasPrefix(f.Advice, "run `quorate remove 4`") {
+		t.Errorf("unreachableFinding() for a node that has left = %+v, want the advice to remove it", f)
+	}
+}
