@@ -74,6 +74,10 @@ func (g *group) healthStatus() (out healthSummary) {
 			out.failing = append(out.failing, checkFailure(r))
 			out.failingNames = append(out.failingNames, "check "+name)
 			out.otherRole = append(out.otherRole, name)
+		case known && isFalling(def, r) && g.isClusterStandby():
+			// The key fall keeps a group on its owner through a short failure. It must not make the
+			// node look like a good place for a group that is elsewhere.
+			out.priorityAdjustment += min(w, 0)
 		case known:
 			out.add(w, r.Pass, "check "+name, r.Reason, r.Output)
 		case w == 0:
@@ -96,6 +100,15 @@ func (g *group) healthStatus() (out healthSummary) {
 	out.priorityAdjustment = min(max(out.priorityAdjustment, -election.MaxAdjust), election.MaxAdjust)
 	return out
 }
+
+// isFalling reports whether r is the result of a weighted health check whose latest run has failed,
+// but that still counts as passing. def may be nil.
+func isFalling(def *fsm.Check, r core.CheckResult) bool {
+	return def != nil && def.Weight != 0 && r.Pass && r.LastRun.IsFailure()
+}
+
+// isClusterStandby reports whether this node could get the group only through a new assignment.
+func (g *group) isClusterStandby() bool { return !g.shared.Standalone && !g.isOwner() }
 
 // ineligibleReason classifies the entries of failing. It returns zero if there are none.
 func (s *healthSummary) ineligibleReason() election.Unfit {
@@ -144,11 +157,12 @@ func (s *healthSummary) add(weight int, pass bool, subject, reason, output strin
 }
 
 // onHealthCheckResult stores the result of a health check, and re-evaluates eligibility if the
-// check has started to pass or fail.
+// check has started to pass or fail, or changes the priority of a standby.
 func (gs *Groups) onHealthCheckResult(ev core.CheckResult) {
 	prev, known := gs.healthChecks.results[ev.Check]
 	gs.healthChecks.results[ev.Check] = ev
-	changed := !known || prev.Pass != ev.Pass // otherwise only the message has changed
+	def := gs.healthChecks.defs[ev.Check]
+	changed := !known || prev.Pass != ev.Pass || isFalling(def, prev) != isFalling(def, ev)
 	if changed {
 		gs.MarkAllGroupsDirty() // now, because onCheckRun can make the leader read the reports
 	}
