@@ -79,6 +79,8 @@ func helmFuncs(all *template.Template) template.FuncMap {
 			}
 			return merged
 		},
+		"upper":      strings.ToUpper,
+		"trimPrefix": func(prefix, s string) string { return strings.TrimPrefix(s, prefix) },
 		"regexMatch": regexp.MatchString,
 		"replace":    func(from, to, s string) string { return strings.ReplaceAll(s, from, to) },
 		"splitList":  func(sep, s string) []string { return strings.Split(s, sep) },

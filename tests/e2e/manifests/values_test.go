@@ -68,6 +68,22 @@ func TestPolicyFollowsExtraArgs(t *testing.T) {
 	}
 }
 
+// TestCapabilitySpellings renders the chart with spellings that release 9e9ceb67 accepted.
+func TestCapabilitySpellings(t *testing.T) {
+	objects := renderChart(t, "quorate", func(v object) {
+		v["daemon"].(object)["extraCapabilities"] = []any{"SYS_RESOURCE", "sys_nice", "CAP_BPF", "cap_perfmon", "all"}
+	})
+	var set apps.DaemonSet
+	decodeStrict(t, []byte(objects["DaemonSet/quorate"]), &set)
+	got := set.Spec.Template.Spec.Containers[1].SecurityContext.Capabilities.Add
+	want := []core.Capability{
+		"NET_ADMIN", "NET_RAW", "SYS_ADMIN", "IPC_LOCK", "SYS_RESOURCE", "SYS_NICE", "BPF", "PERFMON", "ALL",
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("the capabilities of the daemon are %q, want %q", got, want)
+	}
+}
+
 func TestReadmeListsEveryValue(t *testing.T) {
 	readme, err := os.ReadFile(chart + "/README.md")
 	noError(t, err)

@@ -25,6 +25,24 @@ imagePullSecrets: {{ toJson . }}
 {{- end }}
 {{- end }}
 
+{{- /*
+A capability in the spelling that every container runtime understands. A runtime may ignore a name
+that it does not know, so a misspelled one is rejected here.
+*/}}
+{{- define "quorate.capability" -}}
+{{- $name := upper . | trimPrefix "CAP_" }}
+{{- $known := list "ALL" "AUDIT_CONTROL" "AUDIT_READ" "AUDIT_WRITE" "BLOCK_SUSPEND" "BPF" "CHECKPOINT_RESTORE"
+  "CHOWN" "DAC_OVERRIDE" "DAC_READ_SEARCH" "FOWNER" "FSETID" "IPC_LOCK" "IPC_OWNER" "KILL" "LEASE"
+  "LINUX_IMMUTABLE" "MAC_ADMIN" "MAC_OVERRIDE" "MKNOD" "NET_ADMIN" "NET_BIND_SERVICE" "NET_BROADCAST"
+  "NET_RAW" "PERFMON" "SETFCAP" "SETGID" "SETPCAP" "SETUID" "SYSLOG" "SYS_ADMIN" "SYS_BOOT"
+  "SYS_CHROOT" "SYS_MODULE" "SYS_NICE" "SYS_PACCT" "SYS_PTRACE" "SYS_RAWIO" "SYS_RESOURCE" "SYS_TIME"
+  "SYS_TTY_CONFIG" "WAKE_ALARM" }}
+{{- if not (has $name $known) }}
+{{- fail (printf "daemon.extraCapabilities has %q, but a capability must be one of %v" . $known) }}
+{{- end }}
+{{- toJson $name }}
+{{- end }}
+
 {{- /* The configuration file that all nodes share. */}}
 {{- define "quorate.config" -}}
 key_file: /key/cluster.key

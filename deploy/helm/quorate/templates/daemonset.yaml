@@ -89,7 +89,7 @@ spec:
             readOnlyRootFilesystem: true
             capabilities:
               drop: [ALL]
-              add: [NET_ADMIN, NET_RAW, SYS_ADMIN, IPC_LOCK{{ range .Values.daemon.extraCapabilities }}, {{ toJson . }}{{ end }}]
+              add: [NET_ADMIN, NET_RAW, SYS_ADMIN, IPC_LOCK{{ range .Values.daemon.extraCapabilities }}, {{ include "quorate.capability" . }}{{ end }}]
             seLinuxOptions: {type: spc_t}
           readinessProbe:
             httpGet: {host: 127.0.0.1, port: 7961, path: /readyz}
