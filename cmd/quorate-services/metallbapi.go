@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -239,7 +240,7 @@ func (c *controller) syncL2Statuses(ctx context.Context, pl *plan) error {
 	g.SetLimit(maxConcurrentWrites)
 	budget := maxWritesPerPass
 	for _, cl := range pl.claims {
-		name := strings.ToLower("l2-" + cl.groupPrefix[strings.LastIndex(cl.groupPrefix, "-")+1:] + "-" + cl.owner)
+		name, status := cl.l2Status(c.state.Interfaces)
 		if cl.owner == "" || obsolete[name] {
 			delete(obsolete, name)
 			continue
@@ -255,11 +256,7 @@ func (c *controller) syncL2Statuses(ctx context.Context, pl *plan) error {
 					"metallb.io/service-name":      cl.svc.Name,
 					"metallb.io/service-namespace": cl.svc.Namespace,
 				},
-				"status", jsonObject{
-					"node":             cl.owner,
-					"serviceName":      cl.svc.Name,
-					"serviceNamespace": cl.svc.Namespace,
-				})
+				"status", status)
 		})
 	}
 	for name := range obsolete {
@@ -267,4 +264,24 @@ func (c *controller) syncL2Statuses(ctx context.Context, pl *plan) error {
 		_ = c.dynamic.Resource(resource).Namespace(c.namespace).Delete(ctx, name, metav1.DeleteOptions{})
 	}
 	return g.Wait()
+}
+
+// l2Status returns the name and the status of the Service's ServiceL2Status object. As with MetalLB,
+// the status lists the interfaces to which the advertisements limit the VIPs, and none if there is
+// no limit.
+func (c *claim) l2Status(byVIP map[netip.Addr]vipInterfaces) (name string, status jsonObject) {
+	name = strings.ToLower("l2-" + c.groupPrefix[strings.LastIndex(c.groupPrefix, "-")+1:] + "-" + c.owner)
+	status = jsonObject{"node": c.owner, "serviceName": c.svc.Name, "serviceNamespace": c.svc.Namespace}
+	var interfaces []string
+	for _, a := range c.addrs {
+		announced, found := byVIP[a]
+		if found && len(announced.ARP) == 0 {
+			return name, status
+		}
+		interfaces = append(interfaces, announced.ARP...)
+	}
+	interfaces = slices.Compact(slices.Sorted(slices.Values(interfaces)))
+	status["interfaces"] = slicesx.Map(interfaces, func(iface string) jsonObject { return jsonObject{"name": iface} })
+	sum := sha256.Sum256(fmt.Append(nil, interfaces))
+	return fmt.Sprintf("%s-%x", name, sum[:3]), status
 }

@@ -62,6 +62,11 @@ func (k *kubeCluster) testTakeoverOutsideSubnets(*testing.T) {
 	k.awaitConditionWith("far", "status:False", "not in any subnet", "spec.interfaces of the L2Advertisement")
 	k.send("PATCH", metallb+"/l2advertisements/all", object{"spec": object{"interfaces": []string{"eth0"}}})
 	k.awaitConditionWith("far", "status:True")
+	k.until("the ServiceL2Status lists the advertised interface", func() bool {
+		all, err := k.request("GET",
+			"/apis/metallb.io/v1beta1/namespaces/quorate/servicel2statuses?labelSelector=metallb.io/service-name=far", nil)
+		return err == nil && strings.Contains(fmt.Sprint(all["items"]), "interfaces:[map[name:eth0]]")
+	})
 	k.checkVIPs(map[string]netip.Addr{"far": vip})
 }
 
