@@ -23,15 +23,18 @@ const (
 	proxyRestartGrace = 30 * time.Second // how long kube-proxy may be down before VIPs move
 	maxFall           = 100              // the highest value that the daemon accepts for the key fall
 
-	// endpointPriority is the priority of a node with a ready endpoint. In a failover, it outranks
-	// a node that has lost its pod within proxyRestartGrace, and whose health check still passes.
-	// It is lower than preferredPriority.
+	// endpointPriority is the priority of a node with a ready endpoint. It is lower than
+	// preferredPriority, and matters only for a VIP with a preferred node.
 	endpointPriority = fsm.DefaultNodePriority + 5
 )
 
 // endpointNodes holds the members on which a Service has endpoints. A terminating endpoint is not
 // ready, but it can still be serving.
-type endpointNodes struct{ ready, serving map[string]bool }
+type endpointNodes struct {
+	ready, serving map[string]bool
+	// The members whose health check result may be older than the last change of their endpoints.
+	outdated map[string]bool
+}
 
 // watchEndpointSlices starts the informer for EndpointSlices. Only changes to Services with the
 // Local traffic policy trigger a reconcile pass.
@@ -82,7 +85,7 @@ func localEndpoints(
 	members := map[string]string{}
 	for _, s := range services {
 		if localBackendsKey(s) != "" {
-			out[serviceKey(s)] = endpointNodes{map[string]bool{}, map[string]bool{}}
+			out[serviceKey(s)] = endpointNodes{map[string]bool{}, map[string]bool{}, map[string]bool{}}
 		}
 	}
 	for member, n := range nodes {
@@ -124,10 +127,7 @@ func endpointCheckTiming(n, nodes int) (interval time.Duration, fall int) {
 // nodesWithEndpoints returns the members that may hold g and have a ready endpoint. It returns nil
 // if g does not belong to a Local Service.
 func (pl *plan) nodesWithEndpoints(g *group) []string {
-	if pl.endpoints == nil {
-		return nil
-	}
-	ready := pl.endpoints[serviceKey(g.services[0])].ready
+	ready := pl.endpointsOf(g).ready
 	return filter(pl.members, func(n string) bool { return ready[n] && !slices.Contains(g.excludedNodes, n) })
 }
 
@@ -151,7 +151,7 @@ func (pl *plan) betterOwners(g *group) []string {
 // reports that a move is expected to become possible soon.
 //
 // The health checks would move such a VIP too, but up to proxyRestartGrace later. A move waits until
-// the health check passes on the new node, because that node would drop the traffic before then.
+// the health check has a current pass on the new node, which would drop the traffic before then.
 func (c *controller) followEndpoints(ctx context.Context, pl *plan, groups []group) (pending bool) {
 	load := map[string]int{}
 	since := map[string]time.Time{}
@@ -170,11 +170,7 @@ func (c *controller) followEndpoints(ctx context.Context, pl *plan, groups []gro
 		if len(since) > maxMovesPerPass {
 			continue
 		}
-		slices.SortStableFunc(targets, func(a, b string) int { return cmp.Compare(load[a], load[b]) })
-		if slices.Contains(targets, g.preferredNode) {
-			targets = slices.Insert(targets, 0, g.preferredNode)
-		}
-		if node := c.moveToFirstHealthy(ctx, g, targets); node != "" {
+		if node := c.moveToFirstHealthy(ctx, g, pl.rankTargets(g, targets, load)); node != "" {
 			load[node]++
 			load[g.owner]--
 		}
@@ -183,9 +179,25 @@ func (c *controller) followEndpoints(ctx context.Context, pl *plan, groups []gro
 	return pending
 }
 
+// rankTargets returns those of the nodes that g may move to now, best first. load holds the number
+// of VIPs on each node.
+func (pl *plan) rankTargets(g *group, nodes []string, load map[string]int) []string {
+	slices.SortStableFunc(nodes, func(a, b string) int { return cmp.Compare(load[a], load[b]) })
+	if slices.Contains(nodes, g.preferredNode) {
+		nodes = slices.Insert(nodes, 0, g.preferredNode)
+	}
+	endpoints := pl.endpointsOf(g)
+	current := filter(nodes, func(n string) bool { return !endpoints.outdated[n] })
+	lastResort := filter(nodes, func(n string) bool { return endpoints.outdated[n] && !endpoints.mustWait(n, g.owner) })
+	return append(current, lastResort...)
+}
+
 // moveToFirstHealthy moves g to the first of the targets on which its health checks pass, and
 // returns that node. It returns "" if g was not moved; a later pass then tries again.
 func (c *controller) moveToFirstHealthy(ctx context.Context, g *group, targets []string) string {
+	if len(targets) == 0 {
+		return ""
+	}
 	e, err := c.daemon.Explain(ctx, g.name)
 	if err != nil {
 		return ""

@@ -160,6 +160,7 @@ type fixture struct {
 	cluster                       *fakeDaemon
 	url                           string
 	services, kubeNodes, endpoint cache.Store
+	clock                         time.Time
 
 	mu      sync.Mutex
 	objects map[string]map[string]jsonObject // MetalLB objects, by resource and name
@@ -201,6 +202,7 @@ func (f *fixture) restart() {
 	c.namespace = "quorate"
 	c.poolNamespaces = []string{"metallb-system"}
 	c.daemon = f.cluster
+	c.now = func() time.Time { return f.clock }
 	c.proxyHealthURL = "http://127.0.0.1:10256/healthz"
 	c.syncFirewall = func(firewallInput) error { return nil }
 	c.listIPVSAddrs = func() map[netip.Addr]bool { return nil }
@@ -234,8 +236,12 @@ func (f *fixture) settle() {
 		for a := range f.downSince {
 			f.downSince[a] = time.Now().Add(-time.Hour)
 		}
+		f.age(time.Hour)
 	}
 }
+
+// age advances the clock of the endpoint history and of new VIPs, which otherwise stands still.
+func (f *fixture) age(d time.Duration) { f.clock = f.clock.Add(d) }
 
 func (f *fixture) put(resource, kind, namespace, name, spec string) {
 	f.mu.Lock()

@@ -227,7 +227,7 @@ func (pl *plan) selectNodes(g *group, capable []string) []string {
 		// The owner of a Local Service is moved by followEndpoints, once another node is ready for
 		// the traffic. Without knowledge of the endpoints, any node may be the only one with a pod.
 		servesLocally := local &&
-			(pl.endpoints == nil || n == g.owner && pl.endpoints[serviceKey(g.services[0])].serving[n])
+			(pl.endpoints == nil || n == g.owner && pl.endpointsOf(g).serving[n])
 		return !pl.excludedNodes[n] && (!pl.isAvoided(g, n) || servesLocally || slices.Contains(needed, n))
 	})
 }
@@ -235,7 +235,7 @@ func (pl *plan) selectNodes(g *group, capable []string) []string {
 // bestNodes returns those of the usable nodes that are best suited to hold g. For a Service with
 // the Local traffic policy, having an endpoint outranks not being cordoned.
 func (pl *plan) bestNodes(g *group, usable []string) []string {
-	endpoints := pl.endpoints[serviceKey(g.services[0])]
+	endpoints := pl.endpointsOf(g)
 	for _, preferred := range []func(string) bool{
 		func(n string) bool { return endpoints.ready[n] },
 		func(n string) bool { return endpoints.serving[n] },

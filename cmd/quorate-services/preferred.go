@@ -1,6 +1,8 @@
 package main
 
 import (
+	"maps"
+	"net/netip"
 	"slices"
 	"time"
 
@@ -15,7 +17,44 @@ const (
 	preferredPriority = fsm.DefaultNodePriority + 10
 	// How long the preferred node must be eligible before a VIP returns, unless --preempt is set.
 	defaultFailbackDelay = 10 * time.Second
+
+	// A new VIP would go to whichever node passes a new health check first. With headStartPriority,
+	// the preferred node outranks the others before its own result is in. Nothing waits for a node
+	// that is down, because the daemon compares only the priorities of eligible nodes.
+	headStartPriority = 254
+	// startPeriod is how long kube-proxy may take to answer the health check of a new Local Service.
+	startPeriod = 3 * time.Second
 )
+
+// A startTracker holds the last time at which each new VIP had no owner, for up to startPeriod.
+type startTracker map[netip.Addr]time.Time
+
+// expire forgets the VIPs whose startPeriod is over.
+func (t startTracker) expire(now time.Time) {
+	maps.DeleteFunc(t, func(_ netip.Addr, last time.Time) bool { return now.Sub(last) >= startPeriod })
+}
+
+// record notes which of the groups have no owner.
+func (t startTracker) record(now time.Time, groups []group) {
+	for _, g := range groups {
+		if g.owner == "" {
+			t[g.addr] = now
+		}
+	}
+}
+
+// isStarting reports whether the placed group g is so new that nodes may lack a meaningful result of
+// its health check. The check of kube-proxy itself has one at once.
+func (pl *plan) isStarting(g *group) bool {
+	_, recent := pl.starts[g.addr]
+	local := localBackendsKey(g.services[0]) != ""
+	return g.owner == "" || recent && (local || !g.up)
+}
+
+// hasHeadStart reports whether the preferred node of g gets headStartPriority.
+func (g *group) hasHeadStart() bool {
+	return g.starting && g.preferredNode != "" && (g.owner == "" || g.owner == g.preferredNode)
+}
 
 // preferredMember returns the member that the Services of the placed group g prefer, or "" if there
 // is none or it should not get the VIP now. If the Services disagree, the oldest one decides.
@@ -46,10 +85,23 @@ func (pl *plan) preferredMember(g *group) string {
 	if slices.Contains(g.excludedNodes, member) || pl.isAvoided(g, member) {
 		return ""
 	}
-	// While the health check fails everywhere, as when kube-proxy restarts next to the only pod, the
-	// higher priority would draw the VIP to a node without a pod.
-	if endpoints, local := pl.endpoints[serviceKey(g.services[0])]; local && !endpoints.ready[member] {
+	if !pl.endpointsAllowPreference(g, member) {
 		return ""
 	}
 	return member
+}
+
+// endpointsAllowPreference reports whether the endpoints of g's Services allow a higher priority for
+// the member. While the health check fails everywhere, as when kube-proxy restarts next to the only
+// pod, or while it has an outdated result, that priority would draw the VIP away from a working pod.
+func (pl *plan) endpointsAllowPreference(g *group, member string) bool {
+	endpoints, local := pl.endpoints[serviceKey(g.services[0])]
+	switch {
+	case !local:
+		return true
+	case g.starting && (g.owner == "" || g.owner == member):
+		// The EndpointSlices of a new Service appear a moment after it.
+		return endpoints.ready[member] || len(pl.nodesWithEndpoints(g)) == 0
+	}
+	return endpoints.ready[member] && (member == g.owner || !endpoints.outdated[member])
 }

@@ -40,6 +40,7 @@ type kubeCluster struct {
 	program     string // quorate-services
 	client      *http.Client
 	controllers map[*lab.Node]*lab.Process // the quorate-services process of each node
+	proxies     map[*lab.Node]*lab.Process // kube-proxy
 }
 
 const (
@@ -57,6 +58,7 @@ func startKubeCluster(t *testing.T, bin string) *kubeCluster {
 		bin:         bin,
 		program:     filepath.Join(buildDir, "quorate-services"),
 		controllers: map[*lab.Node]*lab.Process{},
+		proxies:     map[*lab.Node]*lab.Process{},
 	}
 	build := exec.Command("go", "build", "-trimpath", "-o", k.program, ".")
 	build.Dir = "../../../cmd/quorate-services"
@@ -83,7 +85,7 @@ func startKubeCluster(t *testing.T, bin string) *kubeCluster {
 			"status": object{"addresses": []object{{"type": "InternalIP", "address": fmt.Sprintf("10.0.0.%d", i+1)}}},
 		})
 		must.Do(t, n.Host.Do(func() error { return os.WriteFile("/proc/sys/net/ipv4/ip_forward", []byte("1"), 0) }))
-		k.run(n.Host, "proxy", bin+"/kube-proxy", "--kubeconfig="+k.kubeconfig("system:kube-proxy"),
+		k.proxies[n] = k.run(n.Host, "proxy", bin+"/kube-proxy", "--kubeconfig="+k.kubeconfig("system:kube-proxy"),
 			"--proxy-mode=nftables", "--hostname-override="+n.Name, "--nodeport-addresses=0.0.0.0/0",
 			"--cluster-cidr=10.244.0.0/16", "--conntrack-max-per-core=0", "--conntrack-min=0",
 			"--conntrack-tcp-timeout-established=0",
