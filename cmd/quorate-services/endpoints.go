@@ -151,7 +151,7 @@ func (pl *plan) betterOwners(g *group) []string {
 // reports that a move is expected to become possible soon.
 //
 // The health checks would move such a VIP too, but up to proxyRestartGrace later. A move waits until
-// the health check has a current pass on the new node, which would drop the traffic before then.
+// the new node has a current, passing result, because that node may drop the traffic before then.
 func (c *controller) followEndpoints(ctx context.Context, pl *plan, groups []group) (pending bool) {
 	load := map[string]int{}
 	since := map[string]time.Time{}

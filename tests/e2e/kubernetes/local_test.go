@@ -6,6 +6,9 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/api"
+	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/util/slicesx"
+	"github.com/quorate/quorate/tests/e2e/lab"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -20,11 +23,15 @@ func TestLocalServiceAvoidsLaggingProxy(t *testing.T) {
 	k.createService("local", func(_, spec object) { spec["externalTrafficPolicy"] = "Local" }, "n1")
 	vip := k.awaitVIP("local")
 	k.until("the VIP is next to the only pod", func() bool { return k.owner(vip) == n1 })
-	daemon := api.NewClient(n1.Socket, "")
-	group := must.Get(daemon.Status(t.Context()))(t).VIPs[0].Name
+	daemons := map[*lab.Node]*api.Client{n1: api.NewClient(n1.Socket, ""), n2: api.NewClient(n2.Socket, "")}
+	groupOn := func(n *lab.Node) nodestatus.VIPStatus {
+		st, _ := daemons[n].Status(t.Context()) // after an error, the caller polls again
+		v, _ := slicesx.Find(st.VIPs, func(v nodestatus.VIPStatus) bool { return v.Part == "services" })
+		return v
+	}
 	awaitScore := func(what, node string, matches func(score int) bool) {
 		k.until(node+" "+what, func() bool {
-			e, err := daemon.Explain(t.Context(), group)
+			e, err := daemons[n1].Explain(t.Context(), groupOn(n1).Name)
 			return err == nil && slices.ContainsFunc(e.Candidates, func(c fsm.Candidate) bool {
 				return c.Name == node && matches(c.Score)
 			})
@@ -37,7 +44,10 @@ func TestLocalServiceAvoidsLaggingProxy(t *testing.T) {
 	awaitScore("passes the health check", "n2", passes)
 	awaitScore("passes the health check", "n3", passes)
 	setPods("n1", "n3")
-	awaitScore("has lost its priority with its pod", "n2", func(score int) bool { return score <= 1 })
+	k.until("n2 has lowered its priority, although its health check still counts as passing", func() bool {
+		v := groupOn(n2)
+		return v.Adjust < 0 && len(v.WeightedFailures) == 0
+	})
 	must.Do(t, k.proxies[n2].Freeze())
 	defer func() { must.Do(t, k.proxies[n2].Thaw()) }()
 	setPods("n1", "n2", "n3")
