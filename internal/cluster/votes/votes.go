@@ -62,17 +62,20 @@ const (
 //
 //  1. Demote a voter of priority none or low, if three other voters are ready.
 //  2. Promote the ready node of the highest priority, if a vote is free for it.
-//  3. Demote a voter of priority none, or the one of two voters that has a low priority.
-//  4. If all votes are taken, demote a voter of normal priority for a ready node of high priority.
+//  3. Demote a voter of priority none, or an unreachable voter that stands in the way of that.
+//  4. Demote the one of two voters that has a low priority.
+//  5. If all votes are taken, demote a voter of normal priority for a ready node of high priority.
 //
-// Step 3 follows step 2, so that the cluster keeps three voters whenever it can. No step undoes
+// Steps 3 and 4 follow step 2, so that the cluster keeps three voters whenever it can. No step undoes
 // another while the nodes stay as they are: a demotion leaves no free vote for a node of low
-// priority, and step 2 gives the vote that step 4 has freed to a node of high priority.
+// priority, and step 2 gives the vote that step 5 has freed to a node of high priority.
 func (c Cluster) Next() (Action, int) {
-	if i := c.findLeaving(MinTolerant); i >= 0 {
+	// Voters of priority none keep their votes unless a ready member stays, so that a cluster whose
+	// nodes all stop resumes as it was.
+	if i := c.findDemotable(hasPriority(fsm.VoteNone), MinTolerant); i >= 0 && c.count(canTakeOver) > 0 {
 		return Demote, i
 	}
-	if i := c.findDemotable(fsm.VoteLow, MinTolerant); i >= 0 {
+	if i := c.findDemotable(hasPriority(fsm.VoteLow), MinTolerant); i >= 0 {
 		return Demote, i
 	}
 	best := c.findCandidate()
@@ -80,10 +83,10 @@ func (c Cluster) Next() (Action, int) {
 	if best >= 0 && voters < election.MaxVoters && c.HasFreeVote(c.Nodes[best].Priority) {
 		return Promote, best
 	}
-	if i := c.findLeaving(1); i >= 0 {
+	if i := c.findDemotionForLeaving(); i >= 0 {
 		return Demote, i
 	}
-	if i := c.findDemotable(fsm.VoteLow, 1); i >= 0 && voters == 2 && c.prefersSingleVoter() {
+	if i := c.findDemotable(hasPriority(fsm.VoteLow), 1); i >= 0 && voters == 2 && c.prefersSingleVoter() {
 		return Demote, i
 	}
 	if best < 0 || c.Nodes[best].Priority != fsm.VoteHigh || c.count(isStayingVoter) < election.MaxVoters {
@@ -91,7 +94,7 @@ func (c Cluster) Next() (Action, int) {
 	}
 	// A mere preference must not cost a working vote while the cluster already lacks one.
 	allReady := c.count(isReadyVoter) == voters
-	if i := c.findDemotable(fsm.VoteNormal, MinTolerant); i >= 0 && (allReady || !c.Nodes[i].Alive) {
+	if i := c.findDemotable(hasPriority(fsm.VoteNormal), MinTolerant); i >= 0 && (allReady || !c.Nodes[i].Alive) {
 		return Demote, i
 	}
 	return None, -1
@@ -134,25 +137,27 @@ func (c Cluster) findCandidate() int {
 	return -1
 }
 
-// findLeaving is findDemotable for the voters of priority none. They keep their votes unless a ready
-// member stays, so that a cluster whose nodes all stop resumes as it was. That member must already
-// vote before fewer than three voters are left.
-func (c Cluster) findLeaving(minReady int) int {
-	canTakeOver := func(n Node) bool {
-		return isStaying(n) && n.Ready && !n.Witness && (n.Voter || minReady >= MinTolerant)
-	}
-	if c.count(canTakeOver) == 0 {
+// findDemotionForLeaving returns the voter to demote so that those of priority none can leave however
+// few remain, or -1. If the others are no majority without a leaving voter, the quorum would end
+// with that voter's process, so an unreachable voter goes first. It is promoted again when it returns.
+func (c Cluster) findDemotionForLeaving() int {
+	isLeavingVoter := func(n Node) bool { return n.Voter && n.Priority == fsm.VoteNone }
+	canBeLastVoter := func(n Node) bool { return n.Voter && canTakeOver(n) }
+	if c.count(isLeavingVoter) == 0 || c.count(canTakeOver) == 0 {
 		return -1
 	}
-	return c.findDemotable(fsm.VoteNone, minReady)
+	if i := c.findDemotable(isLeavingVoter, 1); i >= 0 && c.count(canBeLastVoter) > 0 {
+		return i
+	}
+	return c.findDemotable(func(n Node) bool { return !n.Alive }, 1)
 }
 
-// findDemotable returns the voter of priority p that is the easiest to spare, or -1 if the cluster
+// findDemotable returns the matching voter that is the easiest to spare, or -1 if the cluster
 // can spare none. A witness is never demoted, because voting is all that it does.
-func (c Cluster) findDemotable(p fsm.VotePriority, minReady int) int {
+func (c Cluster) findDemotable(match func(Node) bool, minReady int) int {
 	best := -1
 	for i, n := range c.Nodes {
-		if !n.Voter || n.Removed || n.Witness || n.Priority != p || !c.canSpare(n, minReady) {
+		if !n.Voter || n.Removed || n.Witness || !match(n) || !c.canSpare(n, minReady) {
 			continue
 		}
 		if best < 0 || demotionCost(n) < demotionCost(c.Nodes[best]) {
@@ -183,6 +188,13 @@ func demotionCost(n Node) int {
 	}
 	return 0
 }
+
+func hasPriority(p fsm.VotePriority) func(Node) bool {
+	return func(n Node) bool { return n.Priority == p }
+}
+
+// canTakeOver reports whether n could be the last voter.
+func canTakeOver(n Node) bool { return isStaying(n) && n.Ready && !n.Witness }
 
 func isVoter(n Node) bool        { return n.Voter }
 func isReadyVoter(n Node) bool   { return n.Voter && n.Ready && !n.Removed }

@@ -49,7 +49,9 @@ func converge(t *testing.T, level uint8, text string) (changes string, result Cl
 		voters := c.count(isVoter)
 		ready := c.count(isReadyVoter)
 		minReady := MinTolerant
-		if n.Priority == fsm.VoteNone || level >= SingleVoterLevel && voters == 1 {
+		isLeavingVoter := func(o Node) bool { return o.Voter && o.Priority == fsm.VoteNone }
+		standsInTheWay := !n.Alive && c.count(isLeavingVoter) > 0
+		if n.Priority == fsm.VoteNone || standsInTheWay || level >= SingleVoterLevel && voters == 1 {
 			minReady = 1
 		}
 		if voters > election.MaxVoters || action == Demote && (ready < minReady || 2*ready <= voters) {
@@ -130,7 +132,11 @@ func TestLeavingVoters(t *testing.T) {
 		{"a cordoned node is not the second voter", "v v0 n-", "-2"},
 		{"one of the two that stay is cordoned", "v v- v0 n-", "-3 -2"},
 		{"a cordoned voter is the third", "v v v- v0", "-4"},
-		{"the others are no majority", "v vx v0", ""},
+		{"a failed voter stands in the way", "v vx v0", "-2 -3"},
+		{"a drained voter is off", "v v-x v0", "-2 -3"},
+		{"a failed voter is not in the way", "v v vx v0", "-4"},
+		{"a voter that is starting is awaited", "v vs v0", ""},
+		{"a failed witness keeps its vote", "v vWx v0", ""},
 		{"an unreachable voter goes first", "v v0 v0x", "-3 -2"},
 		{"a leaving node is not promoted", "v n0", ""},
 	} {
@@ -140,17 +146,21 @@ func TestLeavingVoters(t *testing.T) {
 	}
 }
 
-// The grace period of the Kubernetes pods allows for this many changes of the voters.
+// With a quorum and one ready node that stays, every leaving voter is demoted, whichever others have
+// failed. The grace period of the Kubernetes pods allows for ten changes of the voters.
 func TestLeavingTakesAtMostTenChanges(t *testing.T) {
 	rng := rand.New(rand.NewPCG(2, 2))
 	pick := func(of ...string) string { return of[rng.IntN(len(of))] }
 	for range 20000 {
-		text := "v0L" + strings.Repeat(" v0", rng.IntN(election.MaxVoters))
-		for strings.Count(text, "v") < election.MaxVoters && rng.IntN(3) > 0 {
-			text += " v" + pick("", "+", "-")
+		text := "v0L " + pick("v", "n") + pick("", "+", "-")
+		for strings.Count(text, "v") < election.MaxVoters && rng.IntN(8) > 0 {
+			text += " v" + pick("0", "0", "0", "", "+", "-") + pick("", "", "", "x")
 		}
-		for range 1 + rng.IntN(9) {
-			text += " n" + pick("", "+", "-")
+		if 2*strings.Count(text, "x") >= strings.Count(text, "v") {
+			continue // no quorum
+		}
+		for range rng.IntN(9) {
+			text += " n" + pick("", "+", "-") + pick("", "", "x")
 		}
 		changes, result := converge(t, SingleVoterLevel, text)
 		needed := 0

@@ -227,9 +227,6 @@ func unreachableFinding(s nodestatus.Status, m nodestatus.MemberStatus) Finding 
 		f.Message = "node " + name + " came back with a new data_dir, but the cluster expects the old one"
 		f.Advice = fmt.Sprintf("if the old data_dir is lost, run `quorate remove %s`; the node then rejoins automatically",
 			m.Name)
-	case fsm.VotePriority(m.VotePriority) == fsm.VoteNone && !m.Indirect:
-		f.Message += ": it has left, but is still a member"
-		f.Advice = fmt.Sprintf("run `quorate remove %s`, unless the node is going to return", m.Name)
 	case m.UDPBlocked && !m.Indirect:
 		f.Message += ": " + udpBlockedMessage(s, m)
 		f.Advice = udpBlockedAdvice(s, m)
@@ -248,6 +245,9 @@ func unreachableFinding(s nodestatus.Status, m nodestatus.MemberStatus) Finding 
 	case m.FailureReason != "":
 		f.Message = "quorate fails to start on node " + name + ": " + m.FailureReason
 		f.Advice = "fix that error on the node; the fence blocks its VIPs in the meantime"
+	case fsm.VotePriority(m.VotePriority) == fsm.VoteNone:
+		f.Message += ": it has left, but is still a member"
+		f.Advice = fmt.Sprintf("run `quorate remove %s`, unless the node is going to return", m.Name)
 	case link == nodestatus.LinkClosed:
 		f.Message += ": quorate is not running on it"
 		f.Advice = fmt.Sprintf("%s on it (%s shows why it exited); if it is running, %s",

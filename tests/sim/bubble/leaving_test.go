@@ -91,6 +91,20 @@ func TestAllVotersLeave(t *testing.T) {
 	})
 }
 
+// The votes of the hosts that stay are no majority, so the failed one must lose its vote first.
+func TestLeavingWhileVoterIsOff(t *testing.T) {
+	tier.Long(t)
+	withVoters(t, 3, func(c *testCluster) {
+		leaving := c.leader()
+		staying, failed := c.without(leaving)[0], c.without(leaving)[1]
+		failed.proc.kill(true)
+		c.leave(leaving)
+		c.servedBy(takeoverBound, staying)
+		failed.start()
+		c.awaitVoters(staying, failed)
+	})
+}
+
 func TestVotesStayWhenAllHostsLeave(t *testing.T) {
 	tier.Long(t)
 	withVoters(t, 3, func(c *testCluster) {

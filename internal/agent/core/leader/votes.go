@@ -41,7 +41,7 @@ func (m *membership) nextVoteChange() (votes.Action, fsm.Node) {
 // clusterView returns the nodes in the order of NodeState.Nodes, followed by the removed voters.
 func (m *membership) clusterView() votes.Cluster {
 	view := slicesx.Map(m.shared.Nodes(), m.voteView)
-	for range len(m.shared.VoterLog.Last.Voters) - m.stayingVoters() {
+	for range len(m.shared.VoterLog.Last.Voters) - m.enrolledVoters() {
 		view = append(view, votes.Node{Voter: true, Removed: true})
 	}
 	return votes.Cluster{Level: m.shared.State.Level, Nodes: view}
@@ -51,7 +51,7 @@ func (m *membership) clusterView() votes.Cluster {
 // the usual state, in which a tick need not examine each node.
 func (m *membership) hasNoChoice() bool {
 	st := m.shared.State
-	return len(st.VotePriorities) == 0 && m.stayingVoters() >= min(len(st.Nodes), election.MaxVoters)
+	return len(st.VotePriorities) == 0 && m.enrolledVoters() >= min(len(st.Nodes), election.MaxVoters)
 }
 
 func (m *membership) voteView(n fsm.Node) votes.Node {
@@ -71,8 +71,8 @@ func (m *membership) voteView(n fsm.Node) votes.Node {
 	return v
 }
 
-// stayingVoters returns the number of voters that have not been removed from the cluster.
-func (m *membership) stayingVoters() (count int) {
+// enrolledVoters returns the number of voters that have not been removed from the cluster.
+func (m *membership) enrolledVoters() (count int) {
 	for _, id := range m.shared.VoterLog.Last.Voters {
 		if _, ok := m.shared.State.Nodes[id]; ok {
 			count++
