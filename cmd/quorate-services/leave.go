@@ -39,28 +39,32 @@ var (
 	errVoteNeeded = errors.New("no ready node stays, or the other voters are no majority")
 )
 
-// A removal describes the deletion of this pod from a node that has left the DaemonSet.
-type removal struct {
-	daemonSet *appsv1.DaemonSet
-	grace     time.Duration // from the deletion until the kubelet kills the containers
+// A deletion describes the deletion of this pod from a DaemonSet that goes on running.
+type deletion struct {
+	daemonSet  *appsv1.DaemonSet
+	isReplaced bool          // the DaemonSet is going to create another pod on this node
+	grace      time.Duration // from the deletion until the kubelet kills the containers
 }
 
 // leave gives up the node's vote if this pod, which is terminating, is not going to be replaced. It
 // returns when the daemon may stop.
 func (p *ownPod) leave(ctx context.Context) {
 	start := time.Now()
-	r, err := retryBriefly(ctx, p.findRemoval)
+	d, err := retryBriefly(ctx, p.inspectDeletion)
+	if err == nil && d.isReplaced {
+		err = fmt.Errorf("%w: the DaemonSet replaces the pod", errNotLeaving)
+	}
 	if err == nil {
 		slog.Info("the node has left the DaemonSet; giving up its vote before the pod exits")
-		deadline := start.Add(max(r.grace-daemonStopTime, waitTimeout))
+		deadline := start.Add(max(d.grace-daemonStopTime, waitTimeout))
 		leaveCtx, cancel := context.WithDeadline(ctx, deadline)
 		defer cancel()
-		err = p.giveUpVote(leaveCtx, r)
+		err = p.giveUpVote(leaveCtx, d)
 	}
 	switch {
 	case err == nil:
 		slog.Info("the node has no vote; the pod can exit")
-	case errors.Is(err, errNotLeaving):
+	case isFinal(err):
 		slog.Info("the node keeps its vote", "reason", err)
 	default:
 		slog.Warn("the pod exits without giving up its vote; if the node does not get another pod, "+
@@ -87,35 +91,33 @@ func isFinal(err error) bool {
 	return errors.Is(err, errNotLeaving) || apierrors.IsForbidden(err) || apierrors.IsUnauthorized(err)
 }
 
-// findRemoval returns errNotLeaving unless this pod is being deleted, its DaemonSet will not replace
-// it, and that DaemonSet still runs on another node. It reads from the API server, because a cache
-// may not have the change yet that caused the deletion.
-func (p *ownPod) findRemoval(ctx context.Context) (removal, error) {
+// inspectDeletion returns errNotLeaving unless this pod is being deleted, and its DaemonSet still
+// runs on some node. It reads from the API server, because a cache may not have the change yet that
+// caused the deletion.
+func (p *ownPod) inspectDeletion(ctx context.Context) (deletion, error) {
 	pod, err := p.getPod(ctx, p.name, metav1.GetOptions{})
 	switch {
 	case apierrors.IsNotFound(err):
-		return removal{}, fmt.Errorf("%w: the pod was deleted by force", errNotLeaving)
+		return deletion{}, fmt.Errorf("%w: the pod was deleted by force", errNotLeaving)
 	case err != nil:
-		return removal{}, err
+		return deletion{}, err
 	case pod.DeletionGracePeriodSeconds == nil:
-		return removal{}, fmt.Errorf("%w: the pod is not being deleted", errNotLeaving)
+		return deletion{}, fmt.Errorf("%w: the pod is not being deleted", errNotLeaving)
 	}
 	set, err := p.daemonSetOf(ctx, pod)
 	if err != nil {
-		return removal{}, err
+		return deletion{}, err
 	}
 	node, err := p.getNode(ctx, p.node, metav1.GetOptions{})
 	if err != nil && !apierrors.IsNotFound(err) {
-		return removal{}, err
+		return deletion{}, err
 	}
-	if err == nil && createsPodOn(set, node) {
-		return removal{}, fmt.Errorf("%w: the DaemonSet replaces the pod", errNotLeaving)
-	}
+	isReplaced := err == nil && createsPodOn(set, node)
 	stays := func(n *corev1.Node) bool { return n.Name != p.node && keepsPodOn(set, n) }
-	if p.caches.cachesSynced() && !slices.ContainsFunc(listCached[corev1.Node](p.caches.nodes), stays) {
-		return removal{}, fmt.Errorf("%w: the DaemonSet stops on all nodes", errNotLeaving)
+	if !isReplaced && p.caches.cachesSynced() && !slices.ContainsFunc(listCached[corev1.Node](p.caches.nodes), stays) {
+		return deletion{}, fmt.Errorf("%w: the DaemonSet stops on all nodes", errNotLeaving)
 	}
-	return removal{set, time.Duration(*pod.DeletionGracePeriodSeconds) * time.Second}, nil
+	return deletion{set, isReplaced, time.Duration(*pod.DeletionGracePeriodSeconds) * time.Second}, nil
 }
 
 // daemonSetOf returns the DaemonSet that controls pod, or errNotLeaving if there is none any more.
@@ -131,8 +133,9 @@ func (p *ownPod) daemonSetOf(ctx context.Context, pod *corev1.Pod) (*appsv1.Daem
 	return set, err
 }
 
-// giveUpVote returns nil once this node has no vote, or else why it still has one when ctx ends.
-func (p *ownPod) giveUpVote(ctx context.Context, r removal) error {
+// giveUpVote returns nil once this node has no vote, or else why it still has one when ctx ends. It
+// goes on if the node is selected again, because all waiting pods would otherwise stop at once.
+func (p *ownPod) giveUpVote(ctx context.Context, d deletion) error {
 	for {
 		// The kubelet restarts no container of a terminating pod, so a stopped daemon stays stopped.
 		st, err := retryBriefly(ctx, p.daemon.Status)
@@ -149,10 +152,10 @@ func (p *ownPod) giveUpVote(ctx context.Context, r removal) error {
 		case hasLeft(st):
 			return nil
 		default:
-			obstacle = cmp.Or(p.markLeavingMembers(ctx, st, r.daemonSet), errVoteNeeded)
+			obstacle = cmp.Or(p.markLeavingMembers(ctx, st, d.daemonSet), errVoteNeeded)
 		}
 		syncx.Sleep(ctx, leavePollInterval)
-		if r, err = p.refreshRemoval(ctx, r); err != nil {
+		if d, err = p.refreshDeletion(ctx, d); err != nil {
 			return err
 		}
 		if ctx.Err() != nil {
@@ -161,16 +164,16 @@ func (p *ownPod) giveUpVote(ctx context.Context, r removal) error {
 	}
 }
 
-// refreshRemoval notices if the node is selected again, or quorate is uninstalled. While the API
-// server is unreachable, the removal stands.
-func (p *ownPod) refreshRemoval(ctx context.Context, last removal) (removal, error) {
+// refreshDeletion notices if quorate is uninstalled, or stops on all nodes. While the API server is
+// unreachable, the last answer stands.
+func (p *ownPod) refreshDeletion(ctx context.Context, last deletion) (deletion, error) {
 	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
-	r, err := p.findRemoval(ctx)
+	d, err := p.inspectDeletion(ctx)
 	if err != nil && !isFinal(err) {
 		return last, nil
 	}
-	return r, err
+	return d, err
 }
 
 // hasLeft reports whether the cluster neither counts on the vote of the reporting node, nor will
@@ -183,8 +186,8 @@ func hasLeft(st nodestatus.Status) bool {
 }
 
 // markLeavingMembers sets the vote priority of this node to none. It does the same for unreachable
-// voters that have left the DaemonSet too. They have no pod that could do it, and their votes might
-// keep the other voters from being a majority without this one.
+// voters that have left the DaemonSet too. They have no pod that could do it, and their votes would
+// cost the nodes that stay their fault tolerance.
 func (p *ownPod) markLeavingMembers(ctx context.Context, st nodestatus.Status, set *appsv1.DaemonSet) error {
 	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()

@@ -133,7 +133,7 @@ func TestLeave(t *testing.T) {
 		{"a selected voter is off", 0, func(w *leaveWorld) { w.status.Members[1].Alive = false }, self, 20},
 		{"the API server fails later", 10, func(w *leaveWorld) { w.podErr = refused }, self, 20},
 		{"the priority is overwritten", 10, func(w *leaveWorld) { w.priorities["n1"] = fsm.VoteLow }, self, 20},
-		{"selected again", 10, func(w *leaveWorld) { w.selectNode("n1") }, self, 10},
+		{"selected again", 10, func(w *leaveWorld) { w.selectNode("n1") }, self, 20},
 		{"uninstalled later", 10, func(w *leaveWorld) { w.setErr = notFound }, self, 10},
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -178,14 +178,15 @@ func TestVIPAvoidsLeavingNodes(t *testing.T) {
 	f.expect(web, "[10.0.0.208] n3 True Answered")
 }
 
-func TestLeavingMembersArePublishedLast(t *testing.T) {
+func TestMembersThatHaveLeftAreNotPublished(t *testing.T) {
 	st := nodestatus.Status{Members: []nodestatus.MemberStatus{
 		{Name: "n1", Address: "10.0.0.1:7960", VotePriority: string(fsm.VoteNone)},
-		{Name: "n2", Address: "10.0.0.2:7960"},
+		{Name: "n2", Address: "10.0.0.2:7960", VotePriority: string(fsm.VoteNone), Alive: true},
+		{Name: "n3", Address: "10.0.0.3:7960"},
 	}}
 	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "any"}}
-	got, _ := findDepartedMembers(st, map[string]*corev1.Node{"n1": node, "n2": node})
-	if want := []string{"10.0.0.2:7960", "10.0.0.1:7960"}; !slices.Equal(got, want) {
+	got, _ := findDepartedMembers(st, map[string]*corev1.Node{"n1": node, "n2": node, "n3": node})
+	if want := []string{"10.0.0.2:7960", "10.0.0.3:7960"}; !slices.Equal(got, want) {
 		t.Errorf("published addresses = %v, want %v", got, want)
 	}
 }

@@ -20,23 +20,20 @@ import (
 
 const maxPeers = 7 // the limit on peers in a configuration file
 
-// findDepartedMembers returns the node addresses of all members, and the departed members: those
-// that are both unreachable and unknown to Kubernetes. It reports none as departed if a running
-// member is unknown to Kubernetes, because that suggests that members cannot be matched to
-// Kubernetes nodes by name or address in this cluster.
+// findDepartedMembers returns the node addresses of the members that have not left the DaemonSet,
+// and the departed members: those that are both unreachable and unknown to Kubernetes. It reports
+// none as departed if a running member is unknown to Kubernetes, because that suggests that members
+// cannot be matched to Kubernetes nodes by name or address in this cluster.
 func findDepartedMembers(
 	st nodestatus.Status, nodes map[string]*corev1.Node,
 ) (addrs []string, gone []nodestatus.MemberStatus) {
 	unmatchedAlive := false
-	var leaving []string
 	for _, m := range st.Members {
 		n := nodes[m.Name]
-		switch {
-		case n == nil:
+		if n == nil {
 			continue
-		case isLeaving(m):
-			leaving = append(leaving, m.Address)
-		default:
+		}
+		if m.Alive || !isLeaving(m) { // a joining node tries only the first few addresses
 			addrs = append(addrs, m.Address)
 		}
 		if n.Name == "" {
@@ -44,7 +41,6 @@ func findDepartedMembers(
 			unmatchedAlive = unmatchedAlive || m.Alive
 		}
 	}
-	addrs = append(addrs, leaving...) // last, because a joining node tries only the first few
 	if unmatchedAlive {
 		return addrs, nil
 	}

@@ -42,6 +42,12 @@ func (in *installation) awaitVoters(nodes ...*kubeNode) {
 	})
 }
 
+// quorate runs a command of the CLI in one of the pods.
+func (in *installation) quorate(args ...string) {
+	in.t.Helper()
+	in.run(append([]string{"kubectl", "-n", "quorate", "exec", "ds/quorate", "-c", "quorate", "--", "quorate"}, args...)...)
+}
+
 func voterNames(s nodestatus.Status) (names []string) {
 	for _, m := range s.AllVoters() {
 		names = append(names, m.Name)
@@ -61,10 +67,16 @@ func TestNarrowSevenNodesToOne(t *testing.T) {
 	in.run(helmArgs("upgrade", poolArgs, "--set=nodeSelector.ingress=yes")...)
 	in.awaitOnly(staying)
 	in.run("kubectl", "-n", "quorate", "rollout", "status", "daemonset/quorate", "--timeout="+stepTimeout.String())
-	in.run("kubectl", "-n", "quorate", "exec", "ds/quorate", "-c", "quorate", "--", "quorate", "status", "--wait", "2m")
+	in.quorate("status", "--wait", "2m")
 	in.await("the Service responds after the rollout", in.isServed)
-	removed, _ := slicesx.Find(in.nodes, func(n *kubeNode) bool { return n != staying })
-	in.run("kubectl", "-n", "quorate", "exec", "ds/quorate", "-c", "quorate", "--", "quorate", "remove", removed.name)
+	for _, n := range in.nodes {
+		if n != staying {
+			in.quorate("remove", n.name)
+		}
+	}
+	in.run("kubectl", "-n", "quorate", "rollout", "restart", "daemonset/quorate")
+	in.run("kubectl", "-n", "quorate", "rollout", "status", "daemonset/quorate", "--timeout="+stepTimeout.String())
+	in.quorate("status", "--wait", "2m")
 
 	in.run(helmArgs("upgrade", poolArgs)...)
 	in.awaitRollout()
@@ -96,9 +108,36 @@ func TestNodesLeaveDaemonSet(t *testing.T) {
 	in.run(helmArgs("install", values...)...)
 	in.awaitRollout()
 
+	t.Log("three nodes lose their label, and get it back while their pods wait")
+	in.run("kubectl", "label", "node", "n2", "n3", "n4", "ingress-")
+	for _, n := range in.nodes[1:] {
+		in.await(n.name+" is leaving", func() bool { return n1.votePriorityOf(n) == fsm.VoteNone })
+	}
+	in.run("kubectl", "label", "node", "n2", "n3", "n4", "ingress=yes")
+	in.await("all nodes have their votes back", func() bool {
+		s := n1.status()
+		if !s.Quorum {
+			t.Fatal("n1 has no quorum, want the leaving voters to stop one at a time")
+		}
+		isLeaving := func(m nodestatus.MemberStatus) bool { return m.VotePriority != "" }
+		return !slices.ContainsFunc(s.Members, isLeaving)
+	})
+	in.awaitRollout()
+
 	t.Log("a node that is off loses its label along with one that runs")
 	in.powerOff(n4)
 	in.run("kubectl", "label", "node", "n3", "n4", "ingress-")
+	in.awaitOnly(n1, n2)
+
+	t.Log("a node leaves while another is drained and off")
+	in.run("kubectl", "label", "node", "n3", "ingress=yes")
+	in.awaitOnly(n1, n2, n3)
+	in.run("kubectl", "drain", "n2", "--ignore-daemonsets")
+	in.powerOff(n2)
+	in.run("kubectl", "label", "node", "n3", "ingress-")
+	in.awaitOnly(n1)
+	in.powerOn(n2)
+	in.run("kubectl", "uncordon", "n2")
 	in.awaitOnly(n1, n2)
 
 	t.Log("a NoExecute taint evicts one of two voters")
@@ -123,8 +162,8 @@ func (in *installation) checkPodsKeepVotes(n *kubeNode, stop func()) {
 	}()
 	in.run("kubectl", "-n", "quorate", "logs", pod, "-c", "services") // gives the other command time to attach
 	stop()
-	if out := <-logs; strings.Contains(out, "the node has left the DaemonSet") || !strings.Contains(out, " vote") {
-		in.t.Errorf("%s logged:\n%s\nwant it to exit with its vote", pod, out)
+	if out := <-logs; strings.Contains(out, "giving up its vote") || !strings.Contains(out, "the node keeps its vote") {
+		in.t.Errorf("%s logged:\n%s\nwant it to keep its vote without waiting", pod, out)
 	}
 }
 

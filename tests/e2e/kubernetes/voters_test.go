@@ -24,8 +24,7 @@ func TestShrinkNodePool(t *testing.T) {
 	in.run("kubectl", "drain", "n3", "n4", "--ignore-daemonsets")
 	in.awaitVotePriority(in.nodes[2], fsm.VoteLow)
 	in.awaitVotePriority(in.nodes[3], fsm.VoteLow)
-	in.run("kubectl", "-n", "quorate", "exec", "ds/quorate", "-c", "quorate", "--",
-		"quorate", "status", "--wait", "2m")
+	in.quorate("status", "--wait", "2m")
 	in.powerOff(in.nodes[2:]...)
 	in.run("kubectl", "delete", "node", "n3", "n4")
 	in.awaitMembers(staying...) // the removals need a quorum
@@ -56,9 +55,11 @@ func (in *installation) cordonLeader() {
 
 func (in *installation) awaitVotePriority(n *kubeNode, want fsm.VotePriority) {
 	in.t.Helper()
-	in.await(n.name+" has the vote priority "+string(want), func() bool {
-		return slices.ContainsFunc(n.status().Members, func(m nodestatus.MemberStatus) bool {
-			return m.Name == n.name && m.VotePriority == string(want)
-		})
-	})
+	in.await(n.name+" has the vote priority "+string(want), func() bool { return n.votePriorityOf(n) == want })
+}
+
+// votePriorityOf returns the vote priority of a member according to the daemon on n.
+func (n *kubeNode) votePriorityOf(member *kubeNode) fsm.VotePriority {
+	m, _ := slicesx.Find(n.status().Members, func(m nodestatus.MemberStatus) bool { return m.Name == member.name })
+	return fsm.VotePriority(m.VotePriority)
 }
