@@ -29,6 +29,12 @@ type Set struct {
 	// Inline makes the set a part of the one rule that uses it, so that nft lists no type for the
 	// set. An inline set has 1 to MaxInlineKeys keys.
 	Inline bool
+	// Ranges makes the set match ranges of addresses. Its keys come from RangeKeys. The set must be
+	// inline, because a saved copy of a named one could overlap the live one, and then fail to
+	// load.
+	Ranges bool
+	// Leased leaves the keys to Table.Lease. They are not a part of the content, and Keys is empty.
+	Leased bool
 	Keys   Keys
 }
 
@@ -114,7 +120,8 @@ func Bitwise(mask, xor uint32) expr.Any {
 }
 
 func (s Set) sameDeclaration(other Set) bool {
-	return s.Name == other.Name && s.KeyType == other.KeyType && s.Inline == other.Inline
+	sameKind := s.Inline == other.Inline && s.Ranges == other.Ranges && s.Leased == other.Leased
+	return s.Name == other.Name && s.KeyType == other.KeyType && sameKind
 }
 
 func (s Set) equal(other Set) bool { return s.sameDeclaration(other) && maps.Equal(s.Keys, other.Keys) }
@@ -154,7 +161,11 @@ func (c *Content) fitsInto(want *Content) bool {
 }
 
 func isSubset[T any](some, all []T, same func(a, b T) bool) bool {
-	for _, a := range some {
+	for i, a := range some {
+		// A table can have thousands of inline sets, which are usually in the same order.
+		if i < len(all) && same(a, all[i]) {
+			continue
+		}
 		if !slices.ContainsFunc(all, func(b T) bool { return same(a, b) }) {
 			return false
 		}

@@ -39,7 +39,52 @@ func readKeys(c *nftables.Conn, set *nftables.Set) (Keys, error) {
 	if err != nil {
 		return nil, fmt.Errorf("set %s: %w", set.Name, err)
 	}
+	if set.Interval {
+		return KeysOf(elements, func(e nftables.SetElement) []byte { return boundKey(e.Key, e.IntervalEnd) }), nil
+	}
 	return KeysOf(elements, func(e nftables.SetElement) []byte { return e.Key }), nil
+}
+
+// ReadInlineRules returns those rules of a chain that use an inline set, and these sets. Both are
+// empty if the chain does not exist.
+func (t *Table) ReadInlineRules(chain string) (rules [][]expr.Any, sets []Set, err error) {
+	c, err := nftables.New(nftables.AsLasting())
+	if err != nil {
+		return nil, nil, err
+	}
+	defer c.CloseLasting()
+	all, err := c.GetRules(t.id, &nftables.Chain{Name: chain})
+	if err != nil || len(all) == 0 {
+		return nil, nil, err
+	}
+	declared, err := c.GetSets(t.id)
+	if err != nil {
+		return nil, nil, err
+	}
+	inline := map[string]*nftables.Set{}
+	for _, s := range declared {
+		if s.Anonymous {
+			inline[s.Name] = s
+		}
+	}
+	for _, rule := range all {
+		before := len(sets)
+		for _, e := range rule.Exprs {
+			lookup, ok := e.(*expr.Lookup)
+			if !ok || inline[lookup.SetName] == nil {
+				continue
+			}
+			set, err := readSet(c, inline[lookup.SetName])
+			if err != nil {
+				return nil, nil, err
+			}
+			sets = append(sets, set)
+		}
+		if len(sets) > before {
+			rules = append(rules, rule.Exprs)
+		}
+	}
+	return rules, sets, nil
 }
 
 // read returns the content that the table has in the kernel, or nil if it does not exist. Counters
@@ -77,16 +122,24 @@ func (t *Table) readSets(c *nftables.Conn) (sets []Set, err error) {
 	}
 	for _, s := range all {
 		isLimited := !s.Anonymous && (s.Constant || s.Size != 0)
-		if isLimited || s.Interval || s.IsMap || s.HasTimeout || s.Dynamic {
+		if isLimited || s.IsMap || s.Dynamic {
 			return nil, fmt.Errorf("set %s: %w", s.Name, errForeign)
 		}
-		keys, err := readKeys(c, s)
+		set, err := readSet(c, s)
 		if err != nil {
 			return nil, err
 		}
-		sets = append(sets, Set{Name: s.Name, KeyType: s.KeyType, Inline: s.Anonymous, Keys: keys})
+		sets = append(sets, set)
 	}
 	return sets, nil
+}
+
+func readSet(c *nftables.Conn, s *nftables.Set) (set Set, err error) {
+	set = Set{Name: s.Name, KeyType: s.KeyType, Inline: s.Anonymous, Ranges: s.Interval, Leased: s.HasTimeout}
+	if !set.Leased {
+		set.Keys, err = readKeys(c, s)
+	}
+	return set, err
 }
 
 func (t *Table) readChains(c *nftables.Conn) (chains []Chain, err error) {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/binaryutil"
@@ -35,6 +36,18 @@ func UpdateKeys(wants map[*Table]*Content) {
 	for _, t := range queued {
 		t.remember(wants[t])
 	}
+}
+
+// Lease atomically replaces the keys of a leased set. The kernel deletes them after the duration,
+// so that they cannot outlast the program's knowledge.
+func (t *Table) Lease(set string, keys Keys, duration time.Duration) error {
+	declared := &nftables.Set{Table: t.id, Name: set, HasTimeout: true}
+	b := newBatch()
+	b.FlushSet(declared)
+	// The kernel counts in milliseconds, and keeps a key with a timeout of 0 forever.
+	declared.Timeout = max(duration, time.Millisecond)
+	b.sendKeys(b.SetAddElements, declared, keys)
+	return b.commit()
 }
 
 // write makes the table equal to want, whatever it contains now.
@@ -101,12 +114,14 @@ func (t *Table) remove() error {
 // declare returns the declaration of the set at a position in Content.Sets.
 func (t *Table) declare(s Set, position int) *nftables.Set {
 	set := &nftables.Set{
-		Table:     t.id,
-		ID:        uint32(position + 1),
-		Name:      s.Name,
-		KeyType:   s.KeyType,
-		Anonymous: s.Inline,
-		Constant:  s.Inline,
+		Table:      t.id,
+		ID:         uint32(position + 1),
+		Name:       s.Name,
+		KeyType:    s.KeyType,
+		Anonymous:  s.Inline,
+		Constant:   s.Inline,
+		Interval:   s.Ranges,
+		HasTimeout: s.Leased,
 	}
 	if s.KeyType == nftables.TypeIFIndex {
 		set.KeyByteOrder = binaryutil.NativeEndian
@@ -139,22 +154,30 @@ func newBatch() *batch {
 }
 
 // addSet adds a set with exactly the given keys. The set may exist already, unless it is inline.
+// A leased set keeps its keys.
 func (b *batch) addSet(set *nftables.Set, keys Keys) {
 	if set.Anonymous {
 		b.sendKeys(b.AddSet, set, keys)
 		return
 	}
 	b.err = errors.Join(b.err, b.AddSet(set, nil))
+	if set.HasTimeout {
+		return
+	}
 	b.FlushSet(set)
 	b.sendKeys(b.SetAddElements, set, keys)
 }
 
 // sendKeys calls request with the keys, in chunks that fit into one netlink attribute.
 func (b *batch) sendKeys(request func(*nftables.Set, []nftables.SetElement) error, set *nftables.Set, keys Keys) {
-	for chunk := range slices.Chunk(slices.Collect(maps.Keys(keys)), MaxInlineKeys) {
+	// The kernel needs the bounds of ranges in order, to check that they do not overlap.
+	for chunk := range slices.Chunk(slices.Sorted(maps.Keys(keys)), MaxInlineKeys) {
 		elements := make([]nftables.SetElement, len(chunk))
 		for i, key := range chunk {
-			elements[i].Key = []byte(key)
+			elements[i] = nftables.SetElement{Key: []byte(key), Timeout: set.Timeout}
+			if set.Interval {
+				elements[i].Key, elements[i].IntervalEnd = parseBoundKey(key)
+			}
 		}
 		b.err = errors.Join(b.err, request(set, elements))
 	}
