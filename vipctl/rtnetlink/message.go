@@ -82,6 +82,19 @@ func Attributes(b []byte) iter.Seq2[uint16, []byte] {
 	}
 }
 
+// NestedAttr returns the netlink attribute at the given path, or nil.
+func NestedAttr(attrs []byte, path ...uint16) []byte {
+	if len(path) == 0 {
+		return attrs
+	}
+	for kind, value := range Attributes(attrs) {
+		if kind == path[0] {
+			return NestedAttr(value, path[1:]...)
+		}
+	}
+	return nil
+}
+
 // Uint32 decodes a 32-bit integer in native byte order. It returns 0 if b is too short.
 func Uint32(b []byte) uint32 {
 	if len(b) < 4 {

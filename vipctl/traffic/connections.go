@@ -123,7 +123,7 @@ func NATConnections(k *kernel.Kernel, addrs []netip.Addr, isUplink func(device i
 
 // conntrackAttr returns a nested attribute of a conntrack entry, or nil.
 func conntrackAttr(entry []byte, path ...uint16) []byte {
-	return nestedAttr(entry[nl.SizeofNfgenmsg:], path...)
+	return rtnetlink.NestedAttr(entry[nl.SizeofNfgenmsg:], path...)
 }
 
 // incomingConn returns the connection for the direction of a conntrack entry in which the peer

@@ -299,19 +299,6 @@ func parseTuple(tuple []byte) (e addrPair) {
 }
 
 func isTCPTuple(tuple []byte) bool {
-	number := nestedAttr(tuple, nl.CTA_TUPLE_PROTO, nl.CTA_PROTO_NUM)
+	number := rtnetlink.NestedAttr(tuple, nl.CTA_TUPLE_PROTO, nl.CTA_PROTO_NUM)
 	return len(number) == 1 && number[0] == unix.IPPROTO_TCP
-}
-
-// nestedAttr returns the netlink attribute at the given path, or nil.
-func nestedAttr(attrs []byte, path ...uint16) []byte {
-	if len(path) == 0 {
-		return attrs
-	}
-	for kind, value := range rtnetlink.Attributes(attrs) {
-		if kind == path[0] {
-			return nestedAttr(value, path[1:]...)
-		}
-	}
-	return nil
 }
