@@ -48,11 +48,14 @@ func (c *controller) watchEndpointSlices(ctx context.Context) *optionalCache {
 		Transform: trimEndpointSlice,
 		Handler: onChange(func(obj any) {
 			slice, ok := obj.(*discoveryv1.EndpointSlice)
-			if !ok || !c.isLeader.Load() {
+			if !ok {
 				return
 			}
 			s, found, _ := c.allServices.GetByKey(sliceServiceKey(slice))
-			if found && localBackendsKey(s.(*corev1.Service)) != "" {
+			if found {
+				c.portWatch.notify(s)
+			}
+			if found && c.isLeader.Load() && localBackendsKey(s.(*corev1.Service)) != "" {
 				c.changed.Notify()
 			}
 		}),
@@ -64,9 +67,12 @@ func trimEndpointSlice(obj any) (any, error) {
 	if s, ok := obj.(*discoveryv1.EndpointSlice); ok {
 		s.ManagedFields = nil
 		s.OwnerReferences = nil
-		s.Ports = nil
 		for i, e := range s.Endpoints {
-			s.Endpoints[i] = discoveryv1.Endpoint{NodeName: e.NodeName, Conditions: e.Conditions}
+			s.Endpoints[i] = discoveryv1.Endpoint{
+				Addresses:  e.Addresses,
+				NodeName:   e.NodeName,
+				Conditions: e.Conditions,
+			}
 		}
 	}
 	return obj, nil

@@ -396,6 +396,11 @@ func (f *fixture) handle(method, urlPath string, body []byte) any {
 			Items: slicesx.Map(listCached[corev1.Service](f.services),
 				func(s *corev1.Service) corev1.Service { return *s }),
 		}
+	case last == "endpointslices":
+		return discoveryv1.EndpointSliceList{
+			Items: slicesx.Map(listCached[discoveryv1.EndpointSlice](f.endpoint),
+				func(s *discoveryv1.EndpointSlice) discoveryv1.EndpointSlice { return *s }),
+		}
 	case last == "status" && strings.Contains(urlPath, "/services/"):
 		var patch corev1.Service
 		decode(&patch)

@@ -3,10 +3,12 @@ package main
 import (
 	"errors"
 	"fmt"
+	"iter"
 	"log/slog"
 	"maps"
 	"net"
 	"net/netip"
+	"reflect"
 	"slices"
 
 	"github.com/google/nftables"
@@ -34,17 +36,23 @@ type vipPort struct {
 	port     uint16
 }
 
+func newVIPPort(vip netip.Addr, p corev1.ServicePort) vipPort {
+	return vipPort{vip, protocolNumbers[p.Protocol], uint16(p.Port)}
+}
+
 // portRules is the content of the nftables table in the inet family.
 type portRules struct {
-	vips []netip.Addr // sorted
-	open map[vipPort]bool
+	vips    []netip.Addr // sorted
+	open    map[vipPort]bool
+	sources sourceRules
 	// Only the host's own ports are closed, as in releases up to 9e9ceb67. A table from such a
 	// release stays that way until the Services are known, because it does not list their ports.
 	hostPortsOnly bool
 }
 
 func (r portRules) equal(other portRules) bool {
-	return r.hostPortsOnly == other.hostPortsOnly && slices.Equal(r.vips, other.vips) && maps.Equal(r.open, other.open)
+	samePorts := slices.Equal(r.vips, other.vips) && maps.Equal(r.open, other.open)
+	return samePorts && r.hostPortsOnly == other.hostPortsOnly && reflect.DeepEqual(r.sources, other.sources)
 }
 
 // firewallInput is what an instance knows about the VIPs and their Services.
@@ -85,29 +93,39 @@ func (in firewallInput) nextRules(
 	next := portRules{vips: slices.SortedFunc(maps.Keys(vips), netip.Addr.Compare)}
 	if in.servicesKnown {
 		next.open = servicePorts(in.services, vips)
+		next.sources = newSourceRules(sourceRestrictions(in.services, vips))
 		return next, nil
 	}
 	next.hostPortsOnly = previous.hostPortsOnly
+	next.sources = previous.sources
 	next.open = maps.Clone(previous.open)
 	maps.DeleteFunc(next.open, func(p vipPort, _ bool) bool { return !vips[p.vip] })
 	return next, nil
 }
 
-// servicePorts returns the ports that kube-proxy forwards for the given VIPs: those of each
-// Service, of any class, that has one of the VIPs in its status or in spec.externalIPs.
+// servicePorts returns the ports that kube-proxy forwards for the given VIPs.
 func servicePorts(services []*corev1.Service, vips map[netip.Addr]bool) map[vipPort]bool {
 	open := map[vipPort]bool{}
 	for _, s := range services {
-		for _, a := range append(publishedAddrs(s), externalAddrs(s)...) {
-			if !vips[a] {
-				continue
-			}
-			for _, p := range s.Spec.Ports {
-				open[vipPort{a, protocolNumbers[p.Protocol], uint16(p.Port)}] = true
-			}
+		for p := range portsAtVIPs(s, vips) {
+			open[p] = true
 		}
 	}
 	return open
+}
+
+// portsAtVIPs yields the ports of a Service, of any class, at each of the VIPs that it has in its
+// status or in spec.externalIPs. The second value is the name of the port.
+func portsAtVIPs(s *corev1.Service, vips map[netip.Addr]bool) iter.Seq2[vipPort, string] {
+	return func(yield func(vipPort, string) bool) {
+		for _, a := range append(publishedAddrs(s), externalAddrs(s)...) {
+			for _, p := range s.Spec.Ports {
+				if vips[a] && !yield(newVIPPort(a, p), p.Name) {
+					return
+				}
+			}
+		}
+	}
 }
 
 // A firewall maintains this host's nftables rules for the Services' VIPs. The rules stay in place

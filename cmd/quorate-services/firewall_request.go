@@ -56,13 +56,16 @@ type lateMember struct {
 // confirmedBy returns the ID of the last request that a member has confirmed.
 func (c *stateCache) confirmedBy(member string) string { return c.data[confirmationPrefix+member] }
 
-// updateFirewall updates this host's firewall, and confirms the latest closeRequest.
+// updateFirewall updates this host's firewall, confirms the latest closeRequest, and publishes the
+// port conflicts on this host.
 func (c *controller) updateFirewall(ctx context.Context, st nodestatus.Status) error {
 	c.watchedState.refresh(c.stateConfigMap)
 	maps.DeleteFunc(c.lateMembers, func(member string, _ lateMember) bool {
 		return !c.isLeader.Load() || !hasMember(st, member) || c.watchedState.confirmedBy(member) == c.state.Close.ID
 	})
-	return c.fulfillRequest(ctx, st, c.watchedState.request)
+	err := c.fulfillRequest(ctx, st, c.watchedState.request)
+	c.logLimited("publish the port conflicts on this node", c.publishConflicts(ctx, st))
+	return err
 }
 
 // fulfillRequest updates the firewall, including the VIPs of request, and then confirms request.
@@ -80,22 +83,26 @@ func (c *controller) fulfillRequest(ctx context.Context, st nodestatus.Status, r
 		return err
 	}
 	if known && st.Quorum && request.ID != "" && request.ID != c.watchedState.confirmedBy(st.Node) {
-		c.logLimited("confirm that the ports of new VIPs are closed", c.confirmRequest(ctx, st, request.ID))
+		c.logLimited("confirm that the ports of new VIPs are closed",
+			c.writeMemberKey(ctx, st, confirmationPrefix, &request.ID))
 	}
 	return nil
 }
 
-// confirmRequest writes this instance's confirmation, and deletes those of former members.
-func (c *controller) confirmRequest(ctx context.Context, st nodestatus.Status, id string) error {
+// writeMemberKey sets this member's key with the given prefix in the ConfigMap, or deletes the key
+// if value is nil. It also deletes the keys of former members.
+func (c *controller) writeMemberKey(ctx context.Context, st nodestatus.Status, prefix string, value *string) error {
 	ctx, cancel := context.WithTimeout(ctx, confirmationTimeout)
 	defer cancel()
 	data := jsonObject{}
 	for key := range c.watchedState.data {
-		if member, ok := strings.CutPrefix(key, confirmationPrefix); ok && !hasMember(st, member) {
-			data[key] = nil
+		for _, kind := range []string{confirmationPrefix, conflictsPrefix} {
+			if member, ok := strings.CutPrefix(key, kind); ok && !hasMember(st, member) {
+				data[key] = nil
+			}
 		}
 	}
-	data[confirmationPrefix+st.Node] = id
+	data[prefix+st.Node] = value
 	patch, err := json.Marshal(jsonObject{"data": data})
 	if err != nil {
 		return err

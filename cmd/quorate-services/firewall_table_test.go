@@ -200,6 +200,9 @@ func TestSavedRuleset(t *testing.T) {
 		confinedInput(l.vip, 80, "eth0", "eth1", "5"),
 		confinedInput(l.vip.Next(), 81, "bond0.7"),
 		confinedInput(l.vip, 82),
+		restrictedInput(l.vip, "10.0.0.0/8"),
+		restrictedInput(l.vip, "0.0.0.0/5", "10.1.0.0/16", "11.0.0.1/32", "224.0.0.0/3"),
+		restrictedInput(netip.MustParseAddr("2001:db8::1"), "2001:db8::/32", "fd00::/8"),
 		{status: nodestatus.Status{Quorum: true}, interfaces: map[netip.Addr]vipInterfaces{}},
 	}
 	var copies []string

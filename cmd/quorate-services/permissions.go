@@ -74,7 +74,7 @@ func (c *controller) permissions() []permission {
 			verbs:     read,
 			group:     "discovery.k8s.io",
 			resource:  "endpointslices",
-			neededFor: "moving Local Services off cordoned nodes, and reporting that they are down",
+			neededFor: "moving Local Services off cordoned nodes, reporting them as down, and handling hostPorts",
 		},
 		{verbs: patch, group: "metallb.io", resource: "ipaddresspools/status", neededFor: "the status of pools"},
 		{

@@ -50,6 +50,12 @@ const (
 
 func startKubeCluster(t *testing.T, bin string) *kubeCluster {
 	t.Helper()
+	return startKubeClusterInMode(t, bin, "nftables")
+}
+
+// startKubeClusterInMode is like startKubeCluster, with the given mode of kube-proxy.
+func startKubeClusterInMode(t *testing.T, bin, proxyMode string) *kubeCluster {
+	t.Helper()
 	must.Get(lab.CleanUpStale())(t)
 	binary, err := testbin.Build(buildDir)
 	must.Do(t, err)
@@ -86,7 +92,7 @@ func startKubeCluster(t *testing.T, bin string) *kubeCluster {
 		})
 		must.Do(t, n.Host.Do(func() error { return os.WriteFile("/proc/sys/net/ipv4/ip_forward", []byte("1"), 0) }))
 		k.proxies[n] = k.run(n.Host, "proxy", bin+"/kube-proxy", "--kubeconfig="+k.kubeconfig("system:kube-proxy"),
-			"--proxy-mode=nftables", "--hostname-override="+n.Name, "--nodeport-addresses=0.0.0.0/0",
+			"--proxy-mode="+proxyMode, "--hostname-override="+n.Name, "--nodeport-addresses=0.0.0.0/0",
 			"--cluster-cidr=10.244.0.0/16", "--conntrack-max-per-core=0", "--conntrack-min=0",
 			"--conntrack-tcp-timeout-established=0",
 			"--conntrack-tcp-timeout-close-wait=0", "--conntrack-udp-timeout=0", "--conntrack-udp-timeout-stream=0")

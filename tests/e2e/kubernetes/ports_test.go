@@ -1,12 +1,15 @@
 package kubernetes
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/netip"
 	"os/exec"
+	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -97,6 +100,24 @@ func requestVIP(a netip.Addr, port int) func(meta, spec object) {
 
 func dialPort(h *lab.Host, a netip.Addr, port uint16) error {
 	return dialFrom(h, netip.AddrPortFrom(a, port).String())
+}
+
+// askPod sends a request to port 80 of an address, and returns the node of the pod that responds.
+func askPod(h *lab.Host, a netip.Addr) (node string, err error) {
+	var conn net.Conn
+	doErr := h.Do(func() error {
+		conn, err = net.DialTimeout("tcp", netip.AddrPortFrom(a, 80).String(), time.Second)
+		return nil
+	})
+	if err != nil || doErr != nil {
+		return "", cmp.Or(err, doErr)
+	}
+	defer conn.Close()
+	_ = conn.SetDeadline(time.Now().Add(time.Second))
+	fmt.Fprint(conn, "GET / HTTP/1.0\r\n\r\n")
+	response, err := io.ReadAll(conn)
+	_, node, _ = strings.Cut(string(response), "\r\n\r\n")
+	return node, err
 }
 
 // openNodeAndHostPorts creates a NodePort Service, and a NAT rule that stands for a hostPort.
