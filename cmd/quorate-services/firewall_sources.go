@@ -27,13 +27,9 @@ type sourceRestriction struct {
 }
 
 // sourceRanges returns the ranges of one IP family to which a Service limits its clients. As in
-// kube-proxy, a family without ranges is not limited.
+// kube-proxy, a family without ranges is not limited, and the older annotation has no effect.
 func sourceRanges(s *corev1.Service, v4 bool) (ranges []netip.Prefix) {
-	texts := s.Spec.LoadBalancerSourceRanges
-	if len(texts) == 0 {
-		texts = strings.Split(s.Annotations[corev1.AnnotationLoadBalancerSourceRangesKey], ",")
-	}
-	for _, text := range texts {
+	for _, text := range s.Spec.LoadBalancerSourceRanges {
 		// The API server accepts spaces and leading zeros here.
 		_, cidr, err := netutils.ParseCIDRSloppy(strings.TrimSpace(text))
 		if err != nil {
