@@ -77,7 +77,7 @@ func (g *group) healthStatus() (out healthSummary) {
 		case known && isFalling(def, r) && g.isClusterStandby():
 			// The key fall keeps a group on its owner through a short failure. It must not make the
 			// node look like a good place for a group that is elsewhere.
-			out.priorityAdjustment += min(w, 0)
+			out.add(w, false, "check "+name, "the latest run has failed", "")
 		case known:
 			out.add(w, r.Pass, "check "+name, r.Reason, r.Output)
 		case w == 0:
