@@ -14,6 +14,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 const (
@@ -157,7 +158,9 @@ func (pl *plan) betterOwners(g *group) []string {
 // reports that a move is expected to become possible soon.
 //
 // The health checks would move such a VIP too, but up to proxyRestartGrace later. A move waits until
-// the new node has a current, passing result, because that node may drop the traffic before then.
+// the new node has a current, passing result, because that node may drop the traffic before then. If
+// the owner drops the traffic too, the wait ends after endpointSettleTime: a node whose kube-proxy is
+// restarting fails the health check, but its rules still forward.
 func (c *controller) followEndpoints(ctx context.Context, pl *plan, groups []group) (pending bool) {
 	load := map[string]int{}
 	since := map[string]time.Time{}
@@ -171,12 +174,14 @@ func (c *controller) followEndpoints(ctx context.Context, pl *plan, groups []gro
 		if len(targets) == 0 {
 			continue
 		}
-		since[g.name] = cmp.Or(c.misplacedSince[g.name], time.Now())
-		pending = pending || time.Since(since[g.name]) < waitTimeout
+		since[g.name] = cmp.Or(c.misplacedSince[g.name], c.now())
+		waited := c.now().Sub(since[g.name])
+		pending = pending || waited < waitTimeout
 		if len(since) > maxMovesPerPass {
 			continue
 		}
-		if node := c.moveToFirstHealthy(ctx, g, pl.rankTargets(g, targets, load)); node != "" {
+		acceptFailing := waited >= endpointSettleTime && !pl.endpointsOf(g).serving[g.owner]
+		if node := c.moveToBest(ctx, g, pl.rankTargets(g, targets, load), acceptFailing); node != "" {
 			load[node]++
 			load[g.owner]--
 		}
@@ -198,9 +203,10 @@ func (pl *plan) rankTargets(g *group, nodes []string, load map[string]int) []str
 	return append(current, lastResort...)
 }
 
-// moveToFirstHealthy moves g to the first of the targets on which its health checks pass, and
-// returns that node. It returns "" if g was not moved; a later pass then tries again.
-func (c *controller) moveToFirstHealthy(ctx context.Context, g *group, targets []string) string {
+// moveToBest moves g to the first of the targets on which its health checks pass, or with
+// acceptFailing to the first eligible one if there is none, and returns that node. It returns "" if g
+// was not moved; a later pass then tries again.
+func (c *controller) moveToBest(ctx context.Context, g *group, targets []string, acceptFailing bool) string {
 	if len(targets) == 0 {
 		return ""
 	}
@@ -208,17 +214,22 @@ func (c *controller) moveToFirstHealthy(ctx context.Context, g *group, targets [
 	if err != nil {
 		return ""
 	}
-	for _, node := range targets {
-		healthy := func(n fsm.Candidate) bool { return n.Name == node && n.Fit && n.Score >= fsm.DefaultNodePriority }
-		if !slices.ContainsFunc(e.Candidates, healthy) {
-			continue
-		}
-		if _, err := c.daemon.Move(ctx, g.name, node); err != nil {
-			slog.Warn("cannot move VIP to a node with a ready endpoint", "vip", g.addr, "node", node, "error", err)
-			return ""
-		}
-		slog.Info("moved VIP to a node with a ready endpoint", "vip", g.addr, "from", g.owner, "to", node)
-		return node
+	eligible, healthy := map[string]bool{}, map[string]bool{}
+	for _, n := range e.Candidates {
+		eligible[n.Name] = n.Fit
+		healthy[n.Name] = n.Fit && n.Score >= fsm.DefaultNodePriority
 	}
-	return ""
+	node, found := slicesx.Find(targets, func(n string) bool { return healthy[n] })
+	if !found && acceptFailing {
+		node, found = slicesx.Find(targets, func(n string) bool { return eligible[n] })
+	}
+	if !found {
+		return ""
+	}
+	if _, err := c.daemon.Move(ctx, g.name, node); err != nil {
+		slog.Warn("cannot move VIP to a node with a ready endpoint", "vip", g.addr, "node", node, "error", err)
+		return ""
+	}
+	slog.Info("moved VIP to a node with a ready endpoint", "vip", g.addr, "from", g.owner, "to", node)
+	return node
 }

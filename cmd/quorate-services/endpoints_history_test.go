@@ -121,3 +121,21 @@ func TestFailbackNeedsCurrentResult(t *testing.T) {
 		t.Errorf("priority of the preferred owner under a new controller = %d, want %d", got, preferredPriority)
 	}
 }
+
+// While kube-proxy restarts next to the only pod, the health check fails everywhere, and a failover
+// can choose a node without a pod.
+func TestVIPFollowsPodWhileProxyRestarts(t *testing.T) {
+	f := newFixture(t)
+	web := f.addLocalService("web", "n1", "n3")
+	f.settle()
+	f.cluster.unhealthy = nodes
+	f.passWithPods(web, "n3")
+	if got := f.cluster.owners[f.group(web).Name]; got != "n1" {
+		t.Errorf("owner before a health check could pass = %s, want n1", got)
+	}
+	f.age(endpointSettleTime)
+	f.passWithPods(web, "n3")
+	if got := f.cluster.owners[f.group(web).Name]; got != "n3" {
+		t.Errorf("owner after %v without a pod = %s, want n3", endpointSettleTime, got)
+	}
+}
