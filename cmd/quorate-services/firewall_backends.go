@@ -119,6 +119,14 @@ func (c *controller) cachedBackends() portBackends {
 	return newPortBackends(services, listCached[discoveryv1.EndpointSlice](cached), slicesx.Set(vips))
 }
 
+// onThisHost removes the ports of the VIPs that this host does not hold from backends, and returns it.
+func (c *controller) onThisHost(backends portBackends) portBackends {
+	local, err := hostAddrs()
+	c.logLimited("list the addresses of this host", err)
+	maps.DeleteFunc(backends, func(p vipPort, _ backend) bool { return !local[p.vip] })
+	return backends
+}
+
 // fetchBackends asks the API server for the current endpoints of the given backends. An informer
 // cannot tell whether its cache is current: after an outage it can lag kube-proxy's by a minute.
 func (k *kubeAPI) fetchBackends(ctx context.Context, cached portBackends) (portBackends, error) {

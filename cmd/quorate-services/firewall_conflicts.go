@@ -25,6 +25,8 @@ import (
 // conflicts.
 
 const (
+	reasonHostPortConflict = "HostPortConflict"
+
 	// An instance publishes its conflicts in the ConfigMap with the saved state. The key is this
 	// prefix and the name of the instance's member.
 	conflictsPrefix = "conflicts."
@@ -90,14 +92,9 @@ func (c *controller) watchConflicts(ctx context.Context) {
 	d := newConflictDetector(c.fetchBackends)
 	var nextScan time.Time
 	for range syncx.Ticks(ctx, portWatchInterval) {
-		local, err := hostAddrs()
-		if err != nil {
-			c.logLimited(task, err)
-			continue
-		}
 		backends := c.cachedBackends()
 		d.noteEndpoints(backends)
-		maps.DeleteFunc(backends, func(p vipPort, _ backend) bool { return !local[p.vip] })
+		backends = c.onThisHost(backends)
 		start := time.Now()
 		if start.Before(nextScan) {
 			continue
@@ -244,9 +241,10 @@ func (pl *plan) reportConflicts(st nodestatus.Status, conflictsOn func(member st
 				if !affected || cl.reason != "" {
 					continue
 				}
-				cl.setProblem("HostPortConflict",
+				cl.setProblem(reasonHostPortConflict,
 					"Node %s forwards %s port %d of VIP %s to %s, which is not an endpoint of this Service. "+
-						"A pod on that node probably has hostPort %[3]d. Remove the hostPort, or use another port",
+						"If a pod on that node has hostPort %[3]d, remove the hostPort or use another port. "+
+						"Otherwise check that kube-proxy on that node works",
 					pl.nodeName(m.Name), p.Protocol, p.Port, vip, conflict.Target)
 			}
 		}

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"net/http"
 	"net/netip"
 	"slices"
 	"testing"
@@ -96,6 +97,7 @@ func TestConflictIsReported(t *testing.T) {
 	f.watchedState.data[conflictsPrefix+"n1"] = published
 	f.expect(web, "[10.0.0.208] n1 False HostPortConflict")
 	f.expect(sharer, "[10.0.0.208] n1 True Answered")
+	f.expectHTTP("/metrics", http.StatusOK, `quorate_services_service_up{service_namespace="default",service_name="web"} 0`)
 	f.expectEvent("Service/web Warning HostPortConflict: " +
 		"Node n1 forwards TCP port 80 of VIP 10.0.0.208 to 10.244.0.9:80")
 	f.watchedState.data = nil

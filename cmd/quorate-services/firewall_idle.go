@@ -43,7 +43,9 @@ type idleGuard struct {
 // passes, because a slow pass must not delay the first connections to a new endpoint.
 func (c *controller) guardIdlePorts(ctx context.Context) {
 	table := idleTable{nftable.New(nftables.TableFamilyINet, firewallTable)}
-	g := &idleGuard{cached: c.cachedBackends, fetch: c.fetchBackends, write: table.write}
+	// Only the node that holds a VIP guards it, or one idle Service would make every node poll the API server.
+	localBackends := func() portBackends { return c.onThisHost(c.cachedBackends()) }
+	g := &idleGuard{cached: localBackends, fetch: c.fetchBackends, write: table.write}
 	for syncx.Sleep(ctx, idleBatchDelay) {
 		if err := g.update(ctx); ctx.Err() == nil {
 			c.logLimited("refuse connections to Services without endpoints", err)

@@ -111,7 +111,7 @@ func (p *statusPass) addClaim(ctx context.Context, cl *claim) {
 		next.Status.LoadBalancer.Ingress = toIngress(cl.addrsToPublish(isOpen))
 	}
 	published := publishedAddrs(next)
-	p.up[namespacedName(cl.svc)] = len(published) > 0 &&
+	p.up[namespacedName(cl.svc)] = len(published) > 0 && cl.reason != reasonHostPortConflict &&
 		!slices.ContainsFunc(published, func(a netip.Addr) bool { return !p.isUp(cl, a) })
 
 	var e event
