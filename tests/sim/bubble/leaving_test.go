@@ -1,7 +1,6 @@
 package bubble
 
 import (
-	"errors"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -131,16 +130,6 @@ func TestCordonedSecondVoter(t *testing.T) {
 	})
 }
 
-// narrowTo marks all other hosts as leaving. The first request after a power cut can fail on a stale
-// connection.
-func (c *testCluster) narrowTo(staying *host) error {
-	err := staying.proc.member.Agent().SetVotePriority(c.t.Context(), staying.name(), fsm.VoteNormal)
-	for _, h := range c.without(staying) {
-		err = errors.Join(err, h.proc.member.Agent().SetVotePriority(c.t.Context(), h.name(), fsm.VoteNone))
-	}
-	return err
-}
-
 // TestNarrowingUnderFaults passes the only vote from host to host during random faults. The checker
 // fails the test if two hosts ever serve a VIP.
 func TestNarrowingUnderFaults(t *testing.T) {
@@ -153,7 +142,8 @@ func TestNarrowingUnderFaults(t *testing.T) {
 			c.awaitCurrentFormat()
 			for range 3 {
 				staying := c.hosts[c.rng.IntN(len(c.hosts))]
-				c.await("the priorities to be set", settleBound, func() bool { return c.narrowTo(staying) == nil })
+				c.setVotePriority(fsm.VoteNormal, staying)
+				c.setVotePriority(fsm.VoteNone, c.without(staying)...)
 				for range 12 {
 					c.fault()
 					c.run(c.jitter(0, 3*time.Second))

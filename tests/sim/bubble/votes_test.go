@@ -1,6 +1,7 @@
 package bubble
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -28,12 +29,14 @@ func (c *testCluster) awaitCurrentFormat() {
 	c.await("the current format version", settleBound, func() bool { return !slices.ContainsFunc(c.hosts, isBehind) })
 }
 
+// setVotePriority retries as the Kubernetes controller does. A request fails if an earlier one makes the
+// leader hand over at that moment, or if it uses a connection from before a power cut.
 func (c *testCluster) setVotePriority(p fsm.VotePriority, hosts ...*host) {
 	c.t.Helper()
 	for _, h := range hosts {
-		if err := h.proc.member.Agent().SetVotePriority(c.t.Context(), h.name(), p); err != nil {
-			c.fail("SetVotePriority(%s, %q) = %v, want success", h.name(), p, err)
-		}
+		c.await(fmt.Sprintf("SetVotePriority(%s, %q) to succeed", h.name(), p), settleBound, func() bool {
+			return h.proc.member.Agent().SetVotePriority(c.t.Context(), h.name(), p) == nil
+		})
 	}
 	c.run(renew) // until every host has applied the entries
 }
