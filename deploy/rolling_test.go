@@ -24,6 +24,11 @@ import (
 const fakeRemoteShell = `#!/bin/sh
 cd "$(dirname "$0")" || exit 1
 echo "$1: $2" >>log
+if [ "$1" = "$LAGS" ] && [ ! -e lagged ]; then
+	touch lagged
+	echo '{"wait": "n2 has not caught up with the Raft log yet"}'
+	exit
+fi
 case $2 in
 "$INTERRUPTS") kill -TERM $PPID ;;
 *$REFUSED) echo "not allowed here: $2" >&2; exit 1 ;;
@@ -37,6 +42,7 @@ esac
 type clusterSetup struct {
 	owners       map[string]string
 	notReady     string // a node that is not ready from the start
+	lags         string // a node whose first status has a reason to wait
 	failsRestart string // a node that is not ready after its restart
 	stuck        string // a group that only its owner is eligible for
 	drained      string // a node that the operator has drained
@@ -65,7 +71,7 @@ func (s clusterSetup) start(t *testing.T) (dir string, env []string) {
 	must.Do(t, os.WriteFile(filepath.Join(dir, "run"), []byte(fakeRemoteShell), 0o755))
 	return dir, append(os.Environ(), "RUN="+filepath.Join(dir, "run"), "PROGRAM="+cluster.Program,
 		"SOCKET="+cluster.Socket, "BREAKS="+s.failsRestart, "BROKEN="+cluster.BreakFile, "REFUSED="+s.refused,
-		"INTERRUPTS="+s.interrupts)
+		"INTERRUPTS="+s.interrupts, "LAGS="+s.lags)
 }
 
 // readOnlyCommand matches the logged commands that change nothing.
@@ -176,6 +182,14 @@ func TestRollingRestartStops(t *testing.T) {
 	if err == nil || commands != nil || !strings.Contains(output, "nothing was restarted") {
 		t.Errorf("n3 is not ready: error %v, ran %q, output %q; want a failure, no changes and \"nothing was restarted\"",
 			err, commands, output)
+	}
+}
+
+// A healthy cluster has a reason to wait for a moment after each log entry.
+func TestRollingRestartWaitsForLaggingNode(t *testing.T) {
+	setup := clusterSetup{owners: map[string]string{"web": "n1"}, lags: "n1"}
+	if _, output, err := runRollingRestart(t, setup, "-n", "n1", "n2", "n3"); err != nil {
+		t.Errorf("rolling-restart.sh -n while a node lags briefly = %v, want success:\n%s", err, output)
 	}
 }
 
