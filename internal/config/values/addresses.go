@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/quorate/quorate/internal/config/yamlfile"
+	"github.com/quorate/quorate/internal/util/netipx"
 )
 
 // This file parses addresses and networks. For invalid input, the Parse functions return a
@@ -62,7 +63,7 @@ func ParseVIP(s string) (p netip.Prefix, text, hint string) {
 	case !host && p.Bits() < a.BitLen()-1 && p.Masked().Addr() == a:
 		text = "is the network address of its subnet"
 		hint = "use a host address in " + p.String()
-	case a.Is4() && p.Bits() < 31 && a == broadcastAddr(p):
+	case a.Is4() && p.Bits() < 31 && a == netipx.LastAddr(p):
 		text = "is the broadcast address of its subnet"
 		hint = "use a host address in " + p.Masked().String()
 	}
@@ -105,15 +106,6 @@ func suggestVIP(s string) string {
 		return example
 	}
 	return vip.String() + ", with the prefix length of your subnet"
-}
-
-// broadcastAddr returns the last address of an IPv4 network.
-func broadcastAddr(p netip.Prefix) netip.Addr {
-	b := p.Masked().Addr().As4()
-	for i := p.Bits(); i < 32; i++ {
-		b[i/8] |= 0x80 >> (i % 8)
-	}
-	return netip.AddrFrom4(b)
 }
 
 // ParseNetwork parses a network in CIDR notation. All host bits must be zero.

@@ -3,6 +3,8 @@ package nftable
 import (
 	"net/netip"
 	"slices"
+
+	"github.com/quorate/quorate/internal/util/netipx"
 )
 
 // An addrRange is a range of addresses that includes both bounds.
@@ -29,7 +31,7 @@ func RangeKeys(prefixes []netip.Prefix) (all []Keys) {
 func mergePrefixes(prefixes []netip.Prefix) (merged []addrRange) {
 	ranges := make([]addrRange, len(prefixes))
 	for i, p := range prefixes {
-		ranges[i] = addrRange{p.Masked().Addr(), lastAddr(p)}
+		ranges[i] = addrRange{p.Masked().Addr(), netipx.LastAddr(p)}
 	}
 	slices.SortFunc(ranges, func(a, b addrRange) int { return a.first.Compare(b.first) })
 	for _, r := range ranges {
@@ -42,15 +44,6 @@ func mergePrefixes(prefixes []netip.Prefix) (merged []addrRange) {
 		}
 	}
 	return merged
-}
-
-func lastAddr(p netip.Prefix) netip.Addr {
-	b := p.Addr().AsSlice()
-	for bit := p.Bits(); bit < 8*len(b); bit++ {
-		b[bit/8] |= 0x80 >> (bit % 8)
-	}
-	last, _ := netip.AddrFromSlice(b)
-	return last
 }
 
 // boundKey returns the key for the first address of a range, or for the first one after its end.
