@@ -12,9 +12,10 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/api"
-	"github.com/quorate/quorate/internal/cli/preflight"
+	"github.com/quorate/quorate/internal/cli/checkreport"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/doctor/preflight"
 	"github.com/quorate/quorate/internal/termui"
 	"github.com/quorate/quorate/internal/util/humanize"
 )
@@ -86,12 +87,13 @@ func fetchState(ctx context.Context, socket string) (*fsm.State, error) {
 // printCheckReport prints the result of a configuration check. Errors go to stderr in compiler
 // style, unless they are part of the JSON output, and everything else goes to stdout. It returns an
 // error unless the report is OK.
-func printCheckReport(cmd *cobra.Command, r preflight.Report) error {
+func printCheckReport(cmd *cobra.Command, result preflight.Result) error {
+	r := checkreport.New(result)
 	err := printResult(cmd, r, func(p *termui.Page) {
 		for _, n := range r.Notes {
 			p.Printf("note: %s\n", n)
 		}
-		writeCheckWarnings(p, r)
+		writeCheckWarnings(p, result)
 		switch {
 		case r.OK:
 			p.Printf("ok: %s\n", r.File)
@@ -108,7 +110,7 @@ func printCheckReport(cmd *cobra.Command, r preflight.Report) error {
 		return errNotANode
 	}
 	if !wantsJSON(cmd) {
-		err = printPage(cmd, cmd.ErrOrStderr(), func(p *termui.Page) { writeCheckErrors(p, r) })
+		err = printPage(cmd, cmd.ErrOrStderr(), func(p *termui.Page) { writeCheckErrors(p, result) })
 		if err != nil {
 			return err
 		}
@@ -120,20 +122,20 @@ func printCheckReport(cmd *cobra.Command, r preflight.Report) error {
 	return errors.New(text)
 }
 
-func writeCheckWarnings(p *termui.Page, r preflight.Report) {
+func writeCheckWarnings(p *termui.Page, r preflight.Result) {
 	for _, f := range r.Findings {
-		if !f.IsError() {
+		if !f.IsError {
 			p.WriteString(p.Render(termui.Warn, "warning:"))
-			p.Printf(" %s\n", diagnose.WithID(f.Message, f.ID))
+			p.Printf(" %s\n", diagnose.WithID(f.Detail.Error(), f.ID))
 		}
 	}
 }
 
 // writeCheckErrors writes each error with its id, followed by the excerpt of the file if it has one.
-func writeCheckErrors(p *termui.Page, r preflight.Report) {
+func writeCheckErrors(p *termui.Page, r preflight.Result) {
 	for _, f := range r.Findings {
-		if f.IsError() {
-			headline, excerpt, _ := strings.Cut(f.Detail().Render(p.Screen), "\n")
+		if f.IsError {
+			headline, excerpt, _ := strings.Cut(f.Detail.Render(p.Screen), "\n")
 			fmt.Fprintln(p, diagnose.WithID(headline, f.ID)+humanize.Prefixed("\n", excerpt))
 		}
 	}

@@ -22,7 +22,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/api"
-	"github.com/quorate/quorate/internal/cli/preflight"
+	"github.com/quorate/quorate/internal/cli/checkreport"
 	"github.com/quorate/quorate/internal/cli/timing"
 	"github.com/quorate/quorate/internal/daemon/shadow"
 	"github.com/quorate/quorate/internal/doctor"
@@ -35,7 +35,7 @@ import (
 // types has one entry for each, named after the argument or flag that selects it.
 var outputs = map[string]any{
 	"apply":            api.Applied{},
-	"check":            preflight.Report{},
+	"check":            checkreport.Report{},
 	"diff":             api.Applied{},
 	"doctor":           doctor.Report{},
 	"drain":            drainReport{},

@@ -7,8 +7,8 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
-	"github.com/quorate/quorate/internal/cli/preflight"
 	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/internal/doctor/preflight"
 	"github.com/quorate/quorate/internal/nodestatus"
 )
 

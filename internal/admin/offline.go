@@ -8,11 +8,11 @@ import (
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/cli/preflight"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/doctor"
 	"github.com/quorate/quorate/internal/doctor/collect"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/doctor/preflight"
 	"github.com/quorate/quorate/internal/host/stale"
 	"github.com/quorate/quorate/internal/keepalived/running"
 	"github.com/quorate/quorate/vipctl/kernel"

@@ -87,6 +87,18 @@ func TestUtilIsGeneric(t *testing.T) {
 // TestConfigDoesNotImportWitness checks that reading a configuration does not depend on the witness
 // protocol, directly or indirectly. The layers alone would allow that import.
 func TestConfigDoesNotImportWitness(t *testing.T) {
+	forbidImport(t, "internal/config", "internal/witness")
+}
+
+// TestDaemonDoesNotImportCLI checks that the daemon does not depend on the command line, directly or
+// indirectly.
+func TestDaemonDoesNotImportCLI(t *testing.T) {
+	forbidImport(t, "internal/daemon", "internal/cli")
+}
+
+// forbidImport fails for each chain of imports from the package from to a package in folder.
+func forbidImport(t *testing.T, from, folder string) {
+	t.Helper()
 	imports := map[string][]string{}
 	for _, s := range must.Get(loadSources(os.DirFS("../..")))(t) {
 		if s.isTest() {
@@ -105,15 +117,15 @@ func TestConfigDoesNotImportWitness(t *testing.T) {
 			return
 		}
 		visited[pkg] = true
-		if strings.HasPrefix(pkg+"/", "internal/witness/") {
-			t.Errorf("forbidden import chain: %s", chain)
+		if strings.HasPrefix(pkg+"/", folder+"/") {
+			t.Errorf("import chain %s, want none from %s to %s", chain, from, folder)
 			return
 		}
 		for _, next := range imports[pkg] {
 			visit(next, chain+" -> "+next)
 		}
 	}
-	visit("internal/config", "internal/config")
+	visit(from, from)
 }
 
 // testTable is the package table of validTree.

@@ -15,8 +15,8 @@ import (
 
 	"github.com/quorate/quorate/election/peerlink"
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/cli/preflight"
 	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/doctor/preflight"
 	"github.com/quorate/quorate/internal/token/jointoken"
 )
 

@@ -6,9 +6,9 @@ import (
 	"net/netip"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/cli/preflight"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/config/values"
+	"github.com/quorate/quorate/internal/doctor/preflight"
 )
 
 // WitnessAddrs returns the address at which clusters reach a shared witness on this host, and the

@@ -9,7 +9,7 @@ import (
 
 // checkPrograms warns about health checks and hooks that are missing on this host, or that will not
 // work under the daemon. A witness runs neither.
-func (r *Report) checkPrograms(cfg *config.Config) {
+func (r *Result) checkPrograms(cfg *config.Config) {
 	if cfg.Role == fsm.Member {
 		review := installed.ReviewOnHost(cfg.Document)
 		r.warnProblems(kindProgram, cfg, review.Unusable...)
@@ -20,7 +20,7 @@ func (r *Report) checkPrograms(cfg *config.Config) {
 
 // checkContainer adds an error if the daemon cannot start because this host is an unprivileged
 // container, in which the BPF fence cannot be loaded.
-func (r *Report) checkContainer(cfg *config.Config) {
+func (r *Result) checkContainer(cfg *config.Config) {
 	if cfg.Fence != config.BPF {
 		return
 	}

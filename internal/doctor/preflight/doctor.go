@@ -30,7 +30,7 @@ func ExamineRunning(cfg *config.Config, st *fsm.State) doctor.Preflight {
 	if st != nil {
 		active.Document = st.Document
 	}
-	file := Report{File: cfg.Path()}
+	file := Result{File: cfg.Path()}
 	file.examineAgain()
 	if st != nil {
 		file.CompareWithCluster(func(string) (*fsm.State, error) { return st, nil })
@@ -40,7 +40,7 @@ func ExamineRunning(cfg *config.Config, st *fsm.State) doctor.Preflight {
 
 // ExamineStopped examines cfg on a host whose daemon is not running.
 func ExamineStopped(ctx context.Context, cfg *config.Config) doctor.Preflight {
-	file := Report{File: cfg.Path()}
+	file := Result{File: cfg.Path()}
 	file.checkSettings(cfg)
 	_, err := file.checkNode(cfg)
 	file.warnIfIncomplete(err)
@@ -48,7 +48,7 @@ func ExamineStopped(ctx context.Context, cfg *config.Config) doctor.Preflight {
 		file.checkWitness(ctx, cfg)
 	}
 	for i, f := range file.Findings {
-		if f.Level == levelError && !file.Starts {
+		if f.IsError && !file.Starts {
 			file.Findings[i].kind.severity = doctor.Broken
 		}
 	}
@@ -65,7 +65,7 @@ func DescribeInvalid(errs config.Errors) (out doctor.Preflight) {
 }
 
 // examineAgain reads and examines the file of a running daemon.
-func (r *Report) examineAgain() {
+func (r *Result) examineAgain() {
 	if info, err := os.Stat(r.File); err == nil && !info.Mode().IsRegular() {
 		r.warnIfIncomplete(errors.New("only a regular file can be read again"))
 		return
@@ -80,7 +80,7 @@ func (r *Report) examineAgain() {
 	r.warnIfIncomplete(err)
 }
 
-func (r *Report) warnIfIncomplete(err error) {
+func (r *Result) warnIfIncomplete(err error) {
 	if err != nil {
 		r.warnf(kindUnknown, "not checked: %v", err)
 	}
@@ -93,12 +93,12 @@ func mergeWithActive(ofFile []Finding, active *config.Config) (all []Finding) {
 	type key struct{ id, path, value string }
 	isActive := map[key]bool{}
 	for _, f := range examineActive(active) {
-		isActive[key{f.ID, f.detail.Path, f.detail.Value}] = true
-		f.detail.File = "" // the cluster configuration has no position in this node's file
+		isActive[key{f.ID, f.Detail.Path, f.Detail.Value}] = true
+		f.Detail.File = "" // the cluster configuration has no position in this node's file
 		all = append(all, f)
 	}
 	for _, f := range ofFile {
-		if isActive[key{f.ID, f.detail.Path, f.detail.Value}] {
+		if isActive[key{f.ID, f.Detail.Path, f.Detail.Value}] {
 			continue
 		}
 		if f.kind.ofGroups {
@@ -111,7 +111,7 @@ func mergeWithActive(ofFile []Finding, active *config.Config) (all []Finding) {
 
 // examineActive returns the findings about the groups that the node may hold.
 func examineActive(cfg *config.Config) []Finding {
-	var r Report
+	var r Result
 	links, err := Links(cfg.Document)
 	if err != nil {
 		r.warnIfIncomplete(err)
@@ -152,7 +152,7 @@ func summarize(all []Finding) (out doctor.Preflight) {
 			continue
 		}
 		converted := toDoctorFinding(f.ID, f.kind.severity, withoutSecrets(f))
-		if f.ID == kindProgram.id && strings.HasPrefix(f.detail.Path, "checks.") {
+		if f.ID == kindProgram.id && strings.HasPrefix(f.Detail.Path, "checks.") {
 			converted.Code = doctor.CodeCheckProgram
 		}
 		if f.kind.ofGroups && f.kind.severity == doctor.Note {
@@ -189,7 +189,7 @@ var (
 // withoutSecrets returns the details of f without the parts that may quote a secret from the file.
 // The doctor's report goes into support bundles, and to users who may not read the file.
 func withoutSecrets(f Finding) config.Error {
-	e := *f.detail
+	e := *f.Detail
 	switch f.ID {
 	case kindConfigWarning.id:
 		if nearSecret.MatchString(e.Path) {

@@ -9,9 +9,9 @@ import (
 // CompareWithCluster adds a warning if the file has vips, checks or hooks that a restart would not
 // activate, because the cluster has a different configuration. It calls fetchState to get the state
 // from the daemon at the file's socket. If that fails, it uses the baseline in data_dir instead.
-func (r *Report) CompareWithCluster(fetchState func(socket string) (*fsm.State, error)) {
-	cfg := r.config
-	if cfg == nil || cfg.Election != config.ElectRaft {
+func (r *Result) CompareWithCluster(fetchState func(socket string) (*fsm.State, error)) {
+	cfg := r.Config
+	if !r.OK || cfg.Election != config.ElectRaft {
 		return
 	}
 	baseline, _ := drift.Load(cfg.DataDir) // only the daemon's user can read it

@@ -39,12 +39,12 @@ func TestClusterLimitsApplyOnAnyMachine(t *testing.T) {
 			if len(r.Notes) == 0 || !strings.Contains(r.Notes[0], "not a node of cluster prod") {
 				t.Errorf("Check() notes = %q, want the first to say that this machine is not a node", r.Notes)
 			}
-			if valid := tc.want == ""; r.Valid != valid || (r.Plan != nil) != valid || r.OK || r.Starts {
-				t.Errorf("Check(): Valid = %t, has a plan = %t, OK = %t, Starts = %t; want %t, %t, false, false",
-					r.Valid, r.Plan != nil, r.OK, r.Starts, valid, valid)
+			if valid := tc.want == ""; r.Valid != valid || (r.Config != nil) != valid || r.OK || r.Starts {
+				t.Errorf("Check(): Valid = %t, has a configuration = %t, OK = %t, Starts = %t; want %t, %t, false, false",
+					r.Valid, r.Config != nil, r.OK, r.Starts, valid, valid)
 			}
-			if got := fmt.Sprint(r.Errors); !strings.Contains(got, tc.want) {
-				t.Errorf("Check() errors = %.300s, want them to contain %q", got, tc.want)
+			if got := fmt.Sprint(messages(r)); !strings.Contains(got, tc.want) {
+				t.Errorf("Check() findings = %.300s, want them to contain %q", got, tc.want)
 			}
 		})
 	}

@@ -1,7 +1,6 @@
 // Package preflight validates a configuration file against the host that will run it: its
-// interfaces, routes, keys and kernel support for the fence. It reports errors and warnings, and
-// describes what the daemon will do with the file. It implements `quorate check`, the same tests for
-// `quorate doctor`, and the checks at daemon startup.
+// interfaces, routes, keys and kernel support for the fence. It implements the tests of
+// `quorate check`, the same tests for `quorate doctor`, and the checks at daemon startup.
 package preflight
 
 import (
@@ -27,34 +26,31 @@ import (
 	"github.com/quorate/quorate/vipctl/fence"
 )
 
-// A Report is the result of Check.
-type Report struct {
-	// Whether the daemon would start on this host and serve everything in the file.
-	OK bool `json:"ok"`
-	// true if the file itself is valid but this machine is not one of its nodes; in that case ok is
-	// false
-	Valid bool `json:"valid,omitempty"`
-	// Whether the daemon would start, even if it had to skip the items that have errors.
-	Starts bool   `json:"starts"`
-	File   string `json:"file"` // the file that was checked
-	// The checks that were skipped and why, and how ambiguous values were interpreted.
-	Notes []string `json:"notes,omitempty"`
-	// Human-readable warnings about settings that work but may be unintended.
-	Warnings []string      `json:"warnings"`
-	Errors   config.Errors `json:"errors"` // all errors that were found
-	// The errors and warnings with their ids; absent if there are none.
-	Findings []Finding `json:"findings,omitempty"`
-	// What the daemon will do; absent if there are errors.
-	Plan *Plan `json:"plan,omitempty"`
+// A Result is the outcome of Check.
+type Result struct {
+	File string
+	// OK means that the daemon would start on this host and serve everything in the file.
+	OK bool
+	// Valid means that the file has no errors, but that this machine is not one of its nodes.
+	Valid bool
+	// Starts means that the daemon would start, even if it had to skip the items that have errors.
+	Starts bool
+	// Notes lists the checks that were skipped, and how ambiguous values were interpreted.
+	Notes    []string
+	Findings []Finding
 
-	config *config.Config // the parsed file; nil unless OK is true
+	Config *config.Config // nil unless OK or Valid is true
+	// Links are the host's interfaces without the VIPs. Links is nil unless OK is true.
+	Links         []config.Link
+	FenceAttached string // tcx or clsact; empty if that could not be determined
+	Witness       WitnessLatency
 }
 
 // Check validates a configuration file. If file is "-", the configuration is read from in. Problems
-// with the file are returned in the report. The error is non-nil only if the check itself could not
+// with the file are returned in the result. The error is non-nil only if the check itself could not
 // be carried out.
-func Check(ctx context.Context, in io.Reader, file string) (Report, error) {
-	r := Report{File: file, Warnings: []string{}, Errors: config.Errors{}}
+func Check(ctx context.Context, in io.Reader, file string) (Result, error) {
+	r := Result{File: file}
 	if file == "-" {
 		r.File = "standard input"
 	}
@@ -80,9 +76,9 @@ func Check(ctx context.Context, in io.Reader, file string) (Report, error) {
 	if reason := notANodeReason(cfg, links); reason != "" {
 		r.Notes = append([]string{reason}, cfg.Taken...)
 		r.addErrors(kindConfig, splitErrors(config.CheckLimits(cfg))...)
-		r.Valid = len(r.Errors) == 0
+		r.Valid = r.errorCount() == 0
 		if r.Valid {
-			r.Plan = newPlan(cfg, nil)
+			r.Config = cfg
 		}
 		return r, nil
 	}
@@ -97,7 +93,7 @@ func Check(ctx context.Context, in io.Reader, file string) (Report, error) {
 }
 
 // checkSettings adds the notes and warnings that do not depend on the host.
-func (r *Report) checkSettings(cfg *config.Config) {
+func (r *Result) checkSettings(cfg *config.Config) {
 	r.Notes = cfg.Taken
 	r.addWarnings(kindConfigWarning, cfg.WarningDetails()...)
 	r.warnProblems(kindConfigWarning, cfg, config.IneffectiveWeights(cfg.Document, cfg.Election, len(cfg.Peers))...)
@@ -105,30 +101,30 @@ func (r *Report) checkSettings(cfg *config.Config) {
 
 // checkNode validates cfg against this host, for both `quorate check` and `quorate doctor`. It returns
 // the host's interfaces without keepalived's VIPs.
-func (r *Report) checkNode(cfg *config.Config) ([]config.Link, error) {
+func (r *Result) checkNode(cfg *config.Config) ([]config.Link, error) {
 	present, err := Links(cfg.Document)
 	if err != nil {
 		return nil, err
 	}
 	links := r.excludeKeepalivedVIPs(cfg, present)
 	r.checkGroups(cfg, links)
-	n := len(r.Errors)
+	n := r.errorCount()
 	if cfg.Election == config.ElectRaft {
 		r.checkKeys(cfg)
 		r.checkContainer(cfg)
 		r.warnProblems(kindSecondNetwork, cfg, config.SecondNetworkWarnings(cfg, links)...)
 	}
-	r.Starts = len(r.Errors) == n && selectStartupCheck(r.File, cfg)(cfg, present) == nil
-	r.OK = len(r.Errors) == 0
+	r.Starts = r.errorCount() == n && selectStartupCheck(r.File, cfg)(cfg, present) == nil
+	r.OK = r.errorCount() == 0
 	if r.OK {
-		r.Plan = newPlan(cfg, config.WithoutVIPs(cfg.Document, links))
-		r.config = cfg
+		r.Config = cfg
+		r.Links = config.WithoutVIPs(cfg.Document, links)
 	}
 	return links, nil
 }
 
 // checkGroups validates the addresses, groups, health checks and hooks of cfg against this host.
-func (r *Report) checkGroups(cfg *config.Config, links []config.Link) {
+func (r *Result) checkGroups(cfg *config.Config, links []config.Link) {
 	kindByKey := map[string]kind{"http": kindConfig}
 	for _, e := range splitErrors(config.CheckLimits(cfg)) {
 		kindByKey[e.Path] = kindConfig
@@ -147,7 +143,7 @@ func (r *Report) checkGroups(cfg *config.Config, links []config.Link) {
 // excludeKeepalivedVIPs returns links without the VIPs that a running keepalived holds and that
 // quorate is configured to take over. Such addresses are expected during a migration, so each one
 // produces a warning instead of an error.
-func (r *Report) excludeKeepalivedVIPs(cfg *config.Config, links []config.Link) []config.Link {
+func (r *Result) excludeKeepalivedVIPs(cfg *config.Config, links []config.Link) []config.Link {
 	keepalivedAddrs := running.Addresses()
 	var held []netip.Addr
 	serves := func(l config.Link, addr netip.Addr) bool {
@@ -174,7 +170,7 @@ func (r *Report) excludeKeepalivedVIPs(cfg *config.Config, links []config.Link) 
 
 // warnAboutKeepalived reports a VIP that keepalived holds. That is expected before quorate runs on
 // this host, and a mistake afterwards.
-func (r *Report) warnAboutKeepalived(cfg *config.Config, vip netip.Prefix, link string) {
+func (r *Result) warnAboutKeepalived(cfg *config.Config, vip netip.Prefix, link string) {
 	if host.IsFenceLocked(cfg.Cluster) {
 		r.addWarnings(kindByHand, &config.Error{
 			File: r.File,
@@ -188,9 +184,9 @@ func (r *Report) warnAboutKeepalived(cfg *config.Config, vip netip.Prefix, link 
 		"says to switch this host", vip, link)
 }
 
-// checkFence records in the plan how the fence would be attached on this host. It warns if
+// checkFence records how the fence would be attached on this host. It warns if
 // attaching would fail. It does nothing if the current user lacks the privileges to find out.
-func (r *Report) checkFence(cfg *config.Config) {
+func (r *Result) checkFence(cfg *config.Config) {
 	if cfg.Election != config.ElectRaft || cfg.Fence != config.BPF {
 		return
 	}
@@ -198,14 +194,14 @@ func (r *Report) checkFence(cfg *config.Config) {
 	if kind == 0 {
 		return
 	}
-	r.Plan.FenceAttached = kind.String()
+	r.FenceAttached = kind.String()
 	if err != nil && cfg.Role == fsm.Member {
 		r.warnf(kindFence, "fence: this node could not hold any VIP: %v", err)
 	}
 }
 
 // checkOtherFences warns if another cluster's fence on this host blocks one of this cluster's VIPs.
-func (r *Report) checkOtherFences(cfg *config.Config) {
+func (r *Result) checkOtherFences(cfg *config.Config) {
 	if cfg.Election != config.ElectRaft || cfg.Fence != config.BPF || cfg.Role != fsm.Member {
 		return
 	}
@@ -222,7 +218,7 @@ func (r *Report) checkOtherFences(cfg *config.Config) {
 }
 
 // checkHostSettings warns about settings of this host that would keep clients from reaching a VIP.
-func (r *Report) checkHostSettings(cfg *config.Config, links []config.Link) {
+func (r *Result) checkHostSettings(cfg *config.Config, links []config.Link) {
 	if cfg.Role != fsm.Member {
 		return
 	}
@@ -236,7 +232,7 @@ func (r *Report) checkHostSettings(cfg *config.Config, links []config.Link) {
 
 // checkKeys validates the TLS files and the cluster key, which protect the traffic between nodes. A
 // file that the current user may not read produces a warning instead of an error.
-func (r *Report) checkKeys(cfg *config.Config) {
+func (r *Result) checkKeys(cfg *config.Config) {
 	if t := cfg.TLS; t != nil {
 		if _, err := (peerlink.TLSFiles{CA: t.CA, Cert: t.Cert, Key: t.Key}).Credentials(); err != nil {
 			r.addKeyError("tls", err)
@@ -247,7 +243,7 @@ func (r *Report) checkKeys(cfg *config.Config) {
 	}
 }
 
-func (r *Report) addKeyError(path string, err error) {
+func (r *Result) addKeyError(path string, err error) {
 	if errors.Is(err, fs.ErrPermission) {
 		r.warnf(kindUnknown, "%s: not checked: %v; run quorate check as the daemon's user", path, err)
 		return

@@ -24,7 +24,7 @@ func webGroup(keys string) string {
 
 // examineEdited returns the doctor's findings for a node without a key file that runs with the keys in
 // active, while its file has those in edited. It also returns the result of Check.
-func examineEdited(t *testing.T, active, edited string) (found []doctor.Finding, checked Report) {
+func examineEdited(t *testing.T, active, edited string) (found []doctor.Finding, checked Result) {
 	t.Helper()
 	nstest.RequireRoot(t)
 	h := nstest.New(t)
@@ -75,9 +75,6 @@ func TestDoctorKnowsWhatCheckKnows(t *testing.T) {
 			}
 			if got := strings.Join(lines, ", "); got != tc.want {
 				t.Errorf("ExamineRunning() = %q, want %q: %+v", got, tc.want, found)
-			}
-			if want := len(r.Errors) + len(r.Warnings); len(r.Findings) != want {
-				t.Errorf("Check() has %d findings, want %d, one for each error and warning", len(r.Findings), want)
 			}
 			for _, f := range r.Findings {
 				if !slices.ContainsFunc(found, func(d doctor.Finding) bool { return d.ID == f.ID }) {

@@ -10,19 +10,13 @@ import (
 
 // A Finding is an error or a warning with the id under which `quorate doctor` reports it too.
 type Finding struct {
-	ID      string `json:"id"`    // stable identifier; docs/findings.md lists all of them
-	Level   string `json:"level"` // error or warning
-	Message string `json:"what"`  // human-readable description, with the position and the fix
+	ID string
+	// IsError means that the finding makes `quorate check` fail.
+	IsError bool
+	Detail  *config.Error // the text, with its position in the file
 
-	kind   kind
-	detail *config.Error
+	kind kind
 }
-
-// Detail returns the finding with its position in the file.
-func (f Finding) Detail() *config.Error { return f.detail }
-
-// IsError reports whether the finding is an error rather than a warning.
-func (f Finding) IsError() bool { return f.Level == levelError }
 
 // A kind is a class of findings.
 type kind struct {
@@ -51,33 +45,34 @@ var (
 	kindScript        = kind{id: "script", severity: doctor.Warning, ofGroups: true}
 )
 
-const (
-	levelError   = "error"
-	levelWarning = "warning"
-)
-
-// addErrors and addWarnings are the only writers of Errors and Warnings, so each entry has an id.
-func (r *Report) addErrors(k kind, all ...*config.Error) {
+func (r *Result) addErrors(k kind, all ...*config.Error) {
 	for _, e := range all {
-		r.Errors = append(r.Errors, e)
-		r.Findings = append(r.Findings, Finding{ID: k.id, Level: levelError, Message: e.Error(), kind: k, detail: e})
+		r.Findings = append(r.Findings, Finding{ID: k.id, IsError: true, Detail: e, kind: k})
 	}
 }
 
-func (r *Report) addWarnings(k kind, all ...*config.Error) {
+func (r *Result) addWarnings(k kind, all ...*config.Error) {
 	for _, e := range all {
-		r.Warnings = append(r.Warnings, e.Error())
-		r.Findings = append(r.Findings, Finding{ID: k.id, Level: levelWarning, Message: e.Error(), kind: k, detail: e})
+		r.Findings = append(r.Findings, Finding{ID: k.id, Detail: e, kind: k})
 	}
+}
+
+func (r *Result) errorCount() (n int) {
+	for _, f := range r.Findings {
+		if f.IsError {
+			n++
+		}
+	}
+	return n
 }
 
 // warnf adds a warning that applies to the file as a whole.
-func (r *Report) warnf(k kind, format string, args ...any) {
+func (r *Result) warnf(k kind, format string, args ...any) {
 	r.addWarnings(k, &config.Error{File: r.File, Text: fmt.Sprintf(format, args...)})
 }
 
 // warnProblems adds a warning for each problem, with its position in the file.
-func (r *Report) warnProblems(k kind, cfg *config.Config, problems ...config.Problem) {
+func (r *Result) warnProblems(k kind, cfg *config.Config, problems ...config.Problem) {
 	for _, p := range problems {
 		r.addWarnings(k, cfg.ErrorFor(p))
 	}

@@ -1,4 +1,4 @@
-package preflight
+package checkreport
 
 import (
 	"fmt"
@@ -8,6 +8,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/cli/timing"
 	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/doctor/preflight"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
@@ -145,7 +146,8 @@ type preemptPlan struct {
 	DelayMS float64 `json:"delay_ms"` // the delay before preempting
 }
 
-func newPlan(cfg *config.Config, links []config.Link) *Plan {
+func newPlan(r preflight.Result) *Plan {
+	cfg := r.Config
 	p := &Plan{
 		Election: cfg.Election.String(),
 		Cluster:  cfg.Cluster,
@@ -163,16 +165,17 @@ func newPlan(cfg *config.Config, links []config.Link) *Plan {
 			Peers:              humanize.Strings(cfg.Peers),
 			DataDir:            cfg.DataDir,
 			Fence:              cfg.Fence.String(),
+			FenceAttached:      r.FenceAttached,
 			LeaseMS:            election.Millis(cfg.Lease),
 			RenewMS:            election.Millis(cfg.Renew),
 			WorstFailoverMS:    election.Millis(config.WorstFailover(cfg.Lease, cfg.Grace())),
 			CompoundFailoverMS: election.Millis(timing.CompoundFailover(cfg.Lease, cfg.Grace())),
-			Witness:            newWitnessPlan(cfg),
+			Witness:            newWitnessPlan(cfg, r.Witness),
 		}
 	}
 	roots := cfg.Document.AffinityRoots()
 	for i, g := range cfg.Document.Groups {
-		p.VIPs = append(p.VIPs, newGroupPlan(cfg, g, links))
+		p.VIPs = append(p.VIPs, newGroupPlan(cfg, g, r.Links))
 		if p.SingleOwner && roots[i] != i {
 			p.VIPs[i].MovesWith = cfg.Document.Groups[roots[i]].Name
 		}

@@ -8,9 +8,15 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/host"
+	"github.com/quorate/quorate/internal/util/slicesx"
 	"github.com/quorate/quorate/tests/testutil/nstest"
 	"github.com/quorate/quorate/vipctl/fence"
 )
+
+// messages returns the text of each finding in r.
+func messages(r Result) []string {
+	return slicesx.Map(r.Findings, func(f Finding) string { return f.Detail.Error() })
+}
 
 // TestAddressOfAnotherCluster checks the warning for a VIP, fe80::1, that is on the blocklist of
 // another cluster's daemon on this host. That fence would block the VIP on every interface.
@@ -29,7 +35,7 @@ func TestAddressOfAnotherCluster(t *testing.T) {
 			return err
 		}
 		for cluster, warnings := range map[string]int{"first": 0, "second": 1} {
-			var r Report
+			var r Result
 			r.checkOtherFences(&config.Config{
 				Cluster:  cluster,
 				Role:     fsm.Member,
@@ -37,10 +43,11 @@ func TestAddressOfAnotherCluster(t *testing.T) {
 				Fence:    config.BPF,
 				Document: fsm.Document{Groups: []fsm.Group{{Addresses: []netip.Prefix{gateway}}}},
 			})
-			if len(r.Warnings) != warnings ||
-				warnings > 0 && !strings.Contains(r.Warnings[0], "a single cluster can use it on several") {
-				t.Errorf("checkOtherFences() for cluster %s warned %q, want %d warnings about another cluster",
-					cluster, r.Warnings, warnings)
+			got := messages(r)
+			if r.errorCount() > 0 || len(got) != warnings ||
+				warnings > 0 && !strings.Contains(got[0], "a single cluster can use it on several") {
+				t.Errorf("checkOtherFences() for cluster %s found %q, want %d warnings about another cluster",
+					cluster, got, warnings)
 			}
 		}
 		return nil
