@@ -194,12 +194,13 @@ func GroupStateCell(st nodestatus.Status, v nodestatus.VIPStatus) termui.Cell {
 
 func nodeStatusRows(st nodestatus.Status) termui.Table {
 	rows := termui.NewTable("NODE", "ROLE", "ALIVE", "READY", "ADDRESS", "")
+	votes := diagnose.NewVoteView(st)
 	for _, m := range st.Members {
 		role := m.Role
 		if !m.Voter {
 			role += ", no vote"
 		}
-		rows.Add(m.Name, role, termui.YesNo(m.Alive), termui.YesNo(diagnose.IsMemberReady(st, m)), m.Address,
+		rows.Add(m.Name, role, termui.YesNo(m.Alive), termui.YesNo(votes.IsMemberReady(m)), m.Address,
 			MemberLabels(st, m))
 	}
 	return rows

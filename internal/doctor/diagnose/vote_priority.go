@@ -8,8 +8,13 @@ import (
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
-// voteView returns the input of the rule by which the leader changes the voters.
-func voteView(s nodestatus.Status) votes.Cluster {
+// A VoteView applies the rule by which the leader changes the voters to the members of one status.
+type VoteView struct {
+	cluster votes.Cluster
+}
+
+// NewVoteView returns the view of s. It visits every member, so call it outside loops over them.
+func NewVoteView(s nodestatus.Status) VoteView {
 	nodes := slicesx.Map(s.Members, func(m nodestatus.MemberStatus) votes.Node {
 		return votes.Node{
 			Priority: fsm.VotePriority(m.VotePriority),
@@ -20,12 +25,12 @@ func voteView(s nodestatus.Status) votes.Cluster {
 			Ready:    m.Alive && m.Ready && !m.Lagging,
 		}
 	})
-	return votes.Cluster{Level: s.FormatVersion, Nodes: nodes}
+	return VoteView{cluster: votes.Cluster{Level: s.FormatVersion, Nodes: nodes}}
 }
 
 // awaitsVote reports whether m has no vote, although the cluster has one for it.
-func awaitsVote(s nodestatus.Status, m nodestatus.MemberStatus) bool {
-	return !m.Voter && voteView(s).HasFreeVote(fsm.VotePriority(m.VotePriority))
+func (v VoteView) awaitsVote(m nodestatus.MemberStatus) bool {
+	return !m.Voter && v.cluster.HasFreeVote(fsm.VotePriority(m.VotePriority))
 }
 
 // mayLeave reports whether the vote priority of m says that it may be shut down soon.
@@ -36,8 +41,9 @@ func mayLeave(m nodestatus.MemberStatus) bool {
 
 // demotedMembers returns the names of the members that have no vote because they may be shut down soon.
 func demotedMembers(s nodestatus.Status) (names []string) {
+	view := NewVoteView(s)
 	for _, m := range s.Members {
-		if !m.Voter && mayLeave(m) && !awaitsVote(s, m) {
+		if !m.Voter && mayLeave(m) && !view.awaitsVote(m) {
 			names = append(names, m.Name)
 		}
 	}
@@ -61,7 +67,7 @@ func isPassingVotesOn(s nodestatus.Status) bool {
 
 // nextDemotion returns the name of the voter that the leader is about to demote, or "".
 func nextDemotion(s nodestatus.Status) string {
-	action, i := voteView(s).Next()
+	action, i := NewVoteView(s).cluster.Next()
 	if action != votes.Demote {
 		return ""
 	}
