@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/internal/util/pace"
 )
 
 // Timing of hellos. The timeouts count from the last time the LAN was known to be reachable. If a
@@ -45,14 +46,12 @@ const (
 	LostAfter = 4 * time.Second
 )
 
-// Flap damping. A port that recovers after being lost is not trusted for the time holdDown. That
+// Flap damping. A port that recovers after being lost is not trusted for a hold-down time. That
 // time doubles with each further loss, and is reset once the port has gone flapResetAfter without
 // one. A flapping port thus causes one change of owner instead of one per flap.
-const (
-	holdDown             = 30 * time.Second
-	maxHoldDownDoublings = 4
-	flapResetAfter       = 10 * time.Minute
-)
+var holdDown = pace.Backoff{First: 30 * time.Second, Max: 8 * time.Minute}
+
+const flapResetAfter = 10 * time.Minute
 
 // A State describes the reachability of the LAN on an interface.
 type State uint8
@@ -254,7 +253,7 @@ func (lm *LANMonitor) updateState(now election.Instant) State {
 		if lm.recovering {
 			lm.recovering = false
 			lm.recoveredAt = now
-			lm.holdDownUntil = now.Add(holdDown << (lm.lossCount - 1))
+			lm.holdDownUntil = now.Add(holdDown.Delay(lm.lossCount - 1))
 		}
 		if now < lm.holdDownUntil {
 			return HoldDown
@@ -279,7 +278,7 @@ func (lm *LANMonitor) CountLoss(now election.Instant) {
 	if now.Sub(lm.recoveredAt) > flapResetAfter {
 		lm.lossCount = 0
 	}
-	lm.lossCount = min(lm.lossCount+1, maxHoldDownDoublings+1)
+	lm.lossCount++
 }
 
 // buildHello returns this node's hello, which lists the nodes that it has recently received from.

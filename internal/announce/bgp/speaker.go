@@ -22,6 +22,7 @@ import (
 	"github.com/osrg/gobgp/v4/pkg/packet/bgp"
 
 	"github.com/quorate/quorate/internal/util/loglimit"
+	"github.com/quorate/quorate/internal/util/pace"
 	"github.com/quorate/quorate/internal/util/syncx"
 )
 
@@ -44,10 +45,6 @@ const (
 	// router too early: the new owner's route would just miss the batch and wait another 50 ms. The
 	// delay does not attract traffic for longer, because the new owner's AS path is shorter.
 	withdrawDelay = 30 * time.Millisecond
-	// minRetryInterval and maxRetryInterval bound the exponential backoff between connection
-	// attempts.
-	minRetryInterval = 200 * time.Millisecond
-	maxRetryInterval = 5 * time.Second
 )
 
 // Config configures a Speaker.
@@ -304,9 +301,12 @@ func (sess *session) setExpiry(t *time.Time, d time.Duration) {
 	time.AfterFunc(d, sess.speaker.changed.Notify)
 }
 
+// reconnectBackoff is the delay between connection attempts.
+var reconnectBackoff = pace.Backoff{First: 200 * time.Millisecond, Max: 5 * time.Second}
+
 // run keeps the session established, reconnecting with exponential backoff, until ctx is cancelled.
 func (sess *session) run(ctx context.Context) {
-	backoff := minRetryInterval
+	delay := reconnectBackoff.First
 	type failure struct {
 		kind  string
 		notif notification
@@ -343,10 +343,10 @@ func (sess *session) run(ctx context.Context) {
 			lastLogged = latest
 		}
 		if time.Since(start) > HoldTime {
-			backoff = minRetryInterval
+			delay = reconnectBackoff.First
 		}
-		syncx.Sleep(ctx, backoff)
-		backoff = min(2*backoff, maxRetryInterval)
+		syncx.Sleep(ctx, delay)
+		delay = reconnectBackoff.Next(delay)
 	}
 }
 

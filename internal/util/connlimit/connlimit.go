@@ -14,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/quorate/quorate/internal/util/pace"
 	"github.com/quorate/quorate/internal/util/syncx"
 )
 
@@ -43,8 +44,8 @@ func (l *Limiter) Serve(
 ) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	const minBackoff = 5 * time.Millisecond
-	for backoff := minBackoff; ; {
+	backoff := pace.Backoff{First: 5 * time.Millisecond, Max: time.Second}
+	for failures := 0; ; {
 		conn, err := listener.Accept()
 		switch {
 		case ctx.Err() != nil:
@@ -56,11 +57,11 @@ func (l *Limiter) Serve(
 			return fmt.Errorf("accept connections: %w", err)
 		case err != nil: // usually a temporary shortage of file descriptors
 			log.Warn("cannot accept a connection", "error", err)
-			syncx.Sleep(ctx, backoff)
-			backoff = min(2*backoff, time.Second)
+			syncx.Sleep(ctx, backoff.Delay(failures))
+			failures++
 			continue
 		}
-		backoff = minBackoff
+		failures = 0
 		from, _ := netip.ParseAddrPort(conn.RemoteAddr().String())
 		dropped := l.admit(from.Addr().Unmap(), &conn)
 		if dropped != nil {

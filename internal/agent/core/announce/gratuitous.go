@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/util/pace"
 	"github.com/quorate/quorate/internal/util/slicesx"
 	"github.com/quorate/quorate/vipctl"
 )
@@ -33,15 +34,14 @@ const (
 // A Pacer limits the combined announcement rate of all groups on a host to a rate that switches can
 // handle.
 type Pacer struct {
-	nextBroadcast election.Instant // when the next broadcast announcement may be sent
-	nextUnicast   election.Instant // when the next unicast chunk may be sent
+	broadcasts pace.Limiter[election.Instant]
+	unicasts   pace.Limiter[election.Instant]
 }
 
 // reserveBroadcast reserves the next free time slot for announcing the given number of addresses,
 // and returns its start.
 func (p *Pacer) reserveBroadcast(now election.Instant, addresses int) (from election.Instant) {
-	from = max(p.nextBroadcast, now)
-	p.nextBroadcast = from.Add(time.Duration(addresses) * addressInterval)
+	from = p.broadcasts.Charge(now, time.Duration(addresses)*addressInterval)
 	return shareSlot(now, from)
 }
 
@@ -56,8 +56,7 @@ func shareSlot(now, at election.Instant) election.Instant {
 // reserveUnicast reserves a time slot for one batch of unicast announcements. It returns the start
 // of the first free slot that is not earlier than after.
 func (p *Pacer) reserveUnicast(after election.Instant) (from election.Instant) {
-	from = max(p.nextUnicast, after)
-	p.nextUnicast = from.Add(unicastInterval)
+	from = p.unicasts.Charge(after, unicastInterval)
 	return shareSlot(after, from)
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/util/pace"
 )
 
 // This file records in the event history when health checks fail and recover on this node.
@@ -40,8 +41,7 @@ type healthRecorder struct {
 
 	report   *fsm.Report // proposed or waiting for a retry; nil once it is committed
 	inFlight bool
-	// refilledAt is when the rate limit allows a full burst again.
-	refilledAt election.Instant
+	limiter  pace.Limiter[election.Instant]
 }
 
 // An observedCheck is the latest state of a health check.
@@ -66,7 +66,7 @@ func (gs *Groups) RecordHealth() {
 		}
 	})
 	interval := max(minHealthInterval, time.Duration(len(gs.shared.State.Nodes))*healthIntervalPerNode)
-	limited := r.refilledAt.Sub(gs.shared.Now) > (healthReportBurst-1)*interval
+	limited := gs.shared.Now < r.limiter.AllowedAt(healthReportBurst, interval)
 	if !gs.shared.IsDue(r.dueAt) || r.inFlight || limited || !gs.canRecordHealth() {
 		return
 	}
@@ -76,7 +76,7 @@ func (gs *Groups) RecordHealth() {
 	}
 	if r.report != nil {
 		r.inFlight = true
-		r.refilledAt = max(r.refilledAt, gs.shared.Now).Add(interval)
+		r.limiter.Charge(gs.shared.Now, interval)
 		gs.shared.Emit(core.Propose{Command: fsm.Command{Report: r.report}})
 	}
 }

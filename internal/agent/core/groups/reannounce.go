@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/internal/util/pace"
 	"github.com/quorate/quorate/vipctl"
 )
 
@@ -23,8 +24,7 @@ const (
 type repeatLimiter struct {
 	pending bool
 	nextAt  election.Instant // the earliest time for the next repetition
-	// busyUntil is when the repetitions so far would have ended at the sustained rate.
-	busyUntil election.Instant
+	rate    pace.Limiter[election.Instant]
 }
 
 // charge records a repetition of the given number of VIPs.
@@ -34,8 +34,8 @@ func (l *repeatLimiter) charge(now election.Instant, vips int) {
 		return
 	}
 	interval := max(minRepeatInterval, time.Duration(vips)*repeatTimePerVIP)
-	l.busyUntil = max(l.busyUntil, now).Add(interval)
-	l.nextAt = l.busyUntil.Add(-(repeatBurst - 1) * interval)
+	l.rate.Charge(now, interval)
+	l.nextAt = l.rate.AllowedAt(repeatBurst, interval)
 }
 
 // OnLANsReturned announces the VIPs on the interfaces again, at once or when the rate limit allows.
@@ -56,7 +56,7 @@ func (gs *Groups) repeatDue() {
 		switch {
 		case l.pending && gs.shared.Now >= l.nextAt:
 			due[link] = 0
-		case !l.pending && gs.shared.Now >= l.busyUntil:
+		case !l.pending && l.rate.IsIdle(gs.shared.Now):
 			delete(gs.repeats, link)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/placement"
+	"github.com/quorate/quorate/internal/util/pace"
 )
 
 // Hundreds of groups can need an owner at once, after a configuration change or the failure of a
@@ -93,7 +94,7 @@ func (a *admission) Tick() {
 	switch {
 	case a.isOverloaded():
 		a.window = max(a.window/2, minWindow)
-		a.backoff = min(max(2*a.backoff, a.shared.Lease), maxBackoff)
+		a.backoff = pace.Backoff{First: min(a.shared.Lease, maxBackoff), Max: maxBackoff}.Next(a.backoff)
 		a.backoffUntil = a.shared.Now.Add(a.backoff)
 	case a.shared.Since(a.backoffUntil) > 2*a.backoff:
 		a.backoff = a.backoff / 2
@@ -159,7 +160,7 @@ func (a *admission) record(d placement.Decision) {
 func (a *admission) recordAdmitted() {
 	a.lastAdmitted = a.shared.Now
 	if a.shared.Now < a.backoffUntil {
-		a.admitInterval = min(2*a.admitInterval, maxAdmitInterval)
+		a.admitInterval = pace.Backoff{First: maxBackoff, Max: maxAdmitInterval}.Next(a.admitInterval)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/quorate/quorate/internal/eligibility"
 	"github.com/quorate/quorate/internal/placement"
 	"github.com/quorate/quorate/internal/util/mapsx"
+	"github.com/quorate/quorate/internal/util/pace"
 )
 
 // This file keeps a group away from a node that failed with it, for as long as the cause may persist.
@@ -28,6 +29,9 @@ type ownerFailure struct {
 // failures are forgotten. Otherwise a node that holds the group briefly and then fails would get it
 // back repeatedly.
 const failureResetLeases = 10
+
+// failureBackoff is how long a node must have been reachable after a counted failure.
+var failureBackoff = pace.Backoff{First: 2 * time.Second, Max: 512 * time.Second}
 
 // recordFailure records a failure of the group's previous owner, if that is the reason for the new
 // assignment a. It must run before o is reset.
@@ -74,5 +78,5 @@ func (c *Controller) isBackingOff(id fsm.InstanceID, f ownerFailure) bool {
 		return true
 	}
 	troubledUntil := max(f.last, c.troubles[id].lostUntil)
-	return f.count > 0 && c.shared.Since(troubledUntil) < time.Second<<min(f.count, 9)
+	return f.count > 0 && c.shared.Since(troubledUntil) < failureBackoff.Delay(f.count-1)
 }

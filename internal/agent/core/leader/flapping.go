@@ -7,6 +7,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/placement"
+	"github.com/quorate/quorate/internal/util/pace"
 )
 
 // Some faults follow the VIP: a traffic flood overloads whichever host holds it. Replacing the
@@ -27,14 +28,13 @@ const (
 	briefTenure = time.Second
 	// maxBriefTenures is the number of consecutive brief tenures after which failovers are delayed.
 	maxBriefTenures = 3
-	// A delayed failover waits for flapDelay. The delay doubles with each further one, at most
-	// maxFlapDoublings times.
-	flapDelay        = 4 * time.Second
-	maxFlapDoublings = 3
 	// deadAfter is the silence after which an owner may really have failed. It is then replaced
-	// after flapDelay at the latest.
+	// after flapBackoff.First at the latest.
 	deadAfter = 3 * time.Second
 )
+
+// flapBackoff is how long consecutive delayed failovers wait.
+var flapBackoff = pace.Backoff{First: 4 * time.Second, Max: 32 * time.Second}
 
 // A flapState tracks the recent failovers of one group.
 type flapState struct {
@@ -106,9 +106,9 @@ func (c *Controller) failoverDelay(o *openProgress) time.Duration {
 	if !f.isCircling() && !(alive && c.lossHasFollowed(o)) {
 		return 0
 	}
-	delay := flapDelay
+	delay := flapBackoff.First
 	if alive {
-		delay <<= min(f.delays, maxFlapDoublings)
+		delay = flapBackoff.Delay(f.delays)
 	}
 	if c.shared.Since(o.since) >= delay {
 		return 0

@@ -6,6 +6,7 @@ import (
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/util/pace"
 )
 
 // Decide visits every group. While hundreds of groups come up or move, nearly every event is a
@@ -19,8 +20,8 @@ const decisionBurst = 4
 
 // A decisionPacer is the rate limiter of DecideSoon.
 type decisionPacer struct {
-	repaidAt election.Instant // when the full burst of decisions is available again
-	dueAt    election.Instant // when the postponed decision is due; zero if there is none
+	limiter pace.Limiter[election.Instant]
+	dueAt   election.Instant // when the postponed decision is due; zero if there is none
 	// The nodes that the last decision could treat as lost, if decisions are being charged.
 	lost []fsm.InstanceID
 }
@@ -35,12 +36,12 @@ func (c *Controller) chargeDecision() {
 	c.pacer.dueAt = 0
 	cost := c.decisionCost()
 	if cost == 0 {
-		c.pacer.repaidAt = 0
+		c.pacer.limiter = pace.Limiter[election.Instant]{}
 		return
 	}
-	now := c.shared.Now
+	c.pacer.limiter.Charge(c.shared.Now, cost)
 	maxDebt := 2 * decisionBurst * cost // decisions that bypass the limit must not block others for long
-	c.pacer.repaidAt = min(max(c.pacer.repaidAt, now).Add(cost), now.Add(maxDebt))
+	c.pacer.limiter.CapDebt(c.shared.Now, maxDebt)
 	c.pacer.lost = c.lostNodes()
 }
 
@@ -61,7 +62,7 @@ func (c *Controller) lostNodes() (lost []fsm.InstanceID) {
 // than the next tick. The limit does not apply if a node has been lost since the last decision, or
 // if groups are waiting to fail over and the event loop has time.
 func (c *Controller) DecideSoon() {
-	allowedAt := c.pacer.repaidAt.Add(-(decisionBurst - 1) * c.decisionCost())
+	allowedAt := c.pacer.limiter.AllowedAt(decisionBurst, c.decisionCost())
 	mayProceed := c.shared.Leader.Self && c.Admission.failoverWaiting && !c.shared.IsSaturated()
 	if c.shared.Now < allowedAt && !mayProceed && slices.Equal(c.pacer.lost, c.lostNodes()) {
 		c.pacer.dueAt = allowedAt

@@ -5,14 +5,15 @@ import (
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/util/pace"
 )
 
 // A renewalLimiter rate-limits the extra lease renewals between the periodic ones. Each renewal
 // makes every voter reply for every group. Without a limit, when hundreds of groups come up or move
 // at once, every node would send hundreds of renewals a second and have no time left to receive.
 type renewalLimiter struct {
-	repaidAt election.Instant // when the full burst of renewals is available again
-	gap      time.Duration    // interval between renewals once the burst is used up
+	rate pace.Limiter[election.Instant]
+	gap  time.Duration // interval between renewals once the burst is used up
 	// isCostly is true if the nodes have no time for two renewals per interval. A late reply then
 	// probably means overload, which regular retransmissions would make worse.
 	isCostly bool
@@ -38,7 +39,7 @@ func (l *renewalLimiter) recordSend(s *core.NodeState, groups int, isRetransmit 
 		l.gap = s.MaxPassCost()
 	}
 	l.isCostly = l.gap > usual
-	l.repaidAt = max(l.repaidAt, s.Now).Add(l.gap)
+	l.rate.Charge(s.Now, l.gap)
 }
 
 // nextRetransmit returns the earliest time for a retransmission, given that of the last renewal.
@@ -53,7 +54,7 @@ func (l *renewalLimiter) nextRetransmit(last election.Instant) election.Instant 
 // nextAllowed returns the earliest time at which the rate limit allows a renewal in addition to the
 // periodic ones.
 func (l *renewalLimiter) nextAllowed() election.Instant {
-	return l.repaidAt.Add(-(renewalBurst - 1) * l.gap)
+	return l.rate.AllowedAt(renewalBurst, l.gap)
 }
 
 // NextRenewalAt returns the earliest time at which the pending lease renewal can be sent. It is

@@ -5,6 +5,7 @@ import (
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/util/pace"
 )
 
 // This file has the one rule for when a node tries a failed service again. The rule is the same
@@ -73,15 +74,15 @@ func (b Backoff) After(a FailedAttempt) Backoff {
 	delay := &b.delays[a.Cause]
 	switch a.Cause {
 	case StartFailed:
-		*delay = doubled(*delay, MinDelay, maxStartDelay)
+		*delay = pace.Backoff{First: MinDelay, Max: maxStartDelay}.Next(*delay)
 	case NeverPassed:
-		*delay = doubled(*delay, max(MinDelay, a.Round), MaxDelay)
+		*delay = pace.Backoff{First: max(MinDelay, a.Round), Max: MaxDelay}.Next(*delay)
 	case Crashed:
-		*delay = doubled(*delay, MinDelay, maxCrashDelay)
+		*delay = pace.Backoff{First: MinDelay, Max: maxCrashDelay}.Next(*delay)
 	}
 	switch {
 	case b.wouldInterruptAt != 0:
-		b.interruptionDelay = doubled(b.interruptionDelay, minInterruptionDelay, MaxDelay)
+		b.interruptionDelay = pace.Backoff{First: minInterruptionDelay, Max: MaxDelay}.Next(b.interruptionDelay)
 	case a.Cause == Crashed: // the service has worked here, so the next attempt is likely to succeed
 		b.interruptionDelay = 0
 	default:
@@ -92,11 +93,6 @@ func (b Backoff) After(a FailedAttempt) Backoff {
 	b.Failures++
 	b.until = a.At.Add(*delay)
 	return b
-}
-
-// doubled returns twice the previous delay, but at most limit and at least first.
-func doubled(previous, first, limit time.Duration) time.Duration {
-	return max(first, min(2*previous, limit))
 }
 
 // HasFailed reports whether the service failed when this node last ran it.

@@ -7,6 +7,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/util/enum"
+	"github.com/quorate/quorate/internal/util/pace"
 )
 
 // This file has all cases in which a hook runs although the group has not changed state.
@@ -97,13 +98,8 @@ func (m *Machine) Configure(own, clusterWide fsm.Hooks) {
 	m.rerun(m.last.input, Reconfigured, changed)
 }
 
-// The delay before the retry of a failed active hook starts at firstRetryDelay, and doubles up to
-// maxRetryDelay.
-const (
-	firstRetryDelay = time.Second
-	maxRetryDelay   = time.Minute
-	maxDoublings    = 6 // enough to get from the first delay to the maximum
-)
+// retryBackoff is the delay before each retry of a failed active hook.
+var retryBackoff = pace.Backoff{First: time.Second, Max: time.Minute}
 
 // retryable returns the programs of the active hook that have failed and have retries left after s.
 func (m *Machine) retryable(s *step) (due sourceSet) {
@@ -116,7 +112,7 @@ func (m *Machine) retryable(s *step) (due sourceSet) {
 // scheduleRetry is called when the step s has finished.
 func (m *Machine) scheduleRetry(s *step) {
 	if len(m.queue) == 0 && m.retryable(s) != (sourceSet{}) {
-		m.retryAt = m.shared.Now.Add(min(firstRetryDelay<<min(s.retry, maxDoublings), maxRetryDelay))
+		m.retryAt = m.shared.Now.Add(retryBackoff.Delay(s.retry))
 	}
 }
 
