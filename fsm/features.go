@@ -3,43 +3,47 @@ package fsm
 import (
 	"fmt"
 	"slices"
+
+	"github.com/quorate/quorate/internal/protocol/feature"
 )
 
-// A feature is a setting of the cluster configuration that requires a minimum format version.
-type feature struct {
-	level uint8
+// A gatedSetting is a setting of the cluster configuration that requires a minimum format version.
+type gatedSetting struct {
+	gate  feature.Gate
 	usage string // completes a sentence whose subject is the result of firstUser
 	// firstUser names the first group, health check or set of hooks that has the feature. It returns
 	// "" if there is none.
 	firstUser func(Document) string
 }
 
-var features = []feature{
-	{4, "uses announce: bgp", firstGroup(Group.UsesBGP)},
-	{5, "shares a link-local address with a group on another link", firstSharedLinkLocal},
-	{6, "uses keep_connections", firstGroup(func(g Group) bool { return g.KeepFor > 0 })},
-	{7, "uses keep_connections_on_failover", firstGroup(func(g Group) bool { return g.KeepOnFailover > 0 })},
-	{7, "uses retries for hooks", firstHooks(func(h Hooks) bool { return h.Retries > 0 })},
-	{7, "uses selects_role or owner_only", firstCheck(func(c Check) bool { return c.SelectsRole || c.OwnerOnly })},
-	{8, "uses a before_active hook", firstHooks(func(h Hooks) bool { return len(h.BeforeActive) > 0 })},
-	{8, "uses rerun for hooks", firstHooks(func(h Hooks) bool { return h.Rerun != RerunAuto })},
-	{8, "uses keep_children", firstCheck(func(c Check) bool { return c.Command != nil && c.Command.KeepChildren })},
-	{8, "has a permanent address", firstGroup(Group.hasPermanentAddress)},
+var gatedSettings = []gatedSetting{
+	{feature.BGP, "uses announce: bgp", firstGroup(Group.UsesBGP)},
+	{feature.SharedLinkLocal, "shares a link-local address with a group on another link", firstSharedLinkLocal},
+	{feature.KeepConnections, "uses keep_connections", firstGroup(func(g Group) bool { return g.KeepFor > 0 })},
+	{feature.KeepOnFailover, "uses keep_connections_on_failover",
+		firstGroup(func(g Group) bool { return g.KeepOnFailover > 0 })},
+	{feature.HookRetries, "uses retries for hooks", firstHooks(func(h Hooks) bool { return h.Retries > 0 })},
+	{feature.CheckModes, "uses selects_role or owner_only",
+		firstCheck(func(c Check) bool { return c.SelectsRole || c.OwnerOnly })},
+	{feature.BeforeActiveHook, "uses a before_active hook",
+		firstHooks(func(h Hooks) bool { return len(h.BeforeActive) > 0 })},
+	{feature.HookRerun, "uses rerun for hooks", firstHooks(func(h Hooks) bool { return h.Rerun != RerunAuto })},
+	{feature.KeepChildren, "uses keep_children",
+		firstCheck(func(c Check) bool { return c.Command != nil && c.Command.KeepChildren })},
+	{feature.PermanentAddresses, "has a permanent address", firstGroup(Group.hasPermanentAddress)},
 }
 
 // checkFeatureLevels rejects a configuration that uses a feature newer than the cluster's format
 // version, because some nodes might not support it. A feature that the current configuration already
 // uses is allowed: the cluster was formed with it, so all nodes support it.
 func (s *State) checkFeatureLevels(d Document) error {
-	for _, f := range features {
-		// Format versions 2 and 3 support the same features as version 4; see Level.
-		supported := s.Level >= f.level || s.Level > 1 && f.level == 4
-		if supported || !s.Formed() {
+	for _, f := range gatedSettings {
+		if f.gate.In(s.Level) || !s.Formed() {
 			continue
 		}
 		if user := f.firstUser(d); user != "" && f.firstUser(s.Document) == "" {
 			return fmt.Errorf("%w: %s %s, which requires cluster format version %d, but the cluster is at "+
-				"version %d: upgrade every node first", ErrBadDocument, user, f.usage, f.level, s.Level)
+				"version %d: upgrade every node first", ErrBadDocument, user, f.usage, f.gate.Level(), s.Level)
 		}
 	}
 	return nil

@@ -4,6 +4,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/quorate/quorate/internal/protocol/feature"
 )
 
 const (
@@ -33,7 +35,7 @@ func (s *State) HookFailure(group string) string {
 // date. The errors argument has the latest outcome on that node by group, with "" for success. The
 // result is nil if the record is current, or if the cluster's format version cannot store it.
 func (s *State) NewHookReport(node InstanceID, errors map[string]string) *Report {
-	if s.Level < 7 {
+	if !feature.HookFailures.In(s.Level) {
 		return nil
 	}
 	var results []HookResult

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"unicode"
+
+	"github.com/quorate/quorate/internal/protocol/feature"
 )
 
 // minPartRevisions is how many revisions in the history are reserved for each named part. A part's
@@ -84,7 +86,7 @@ func (s *State) checkParts(d Document) error {
 	for _, part := range append(d.Parts(), d.Part) {
 		switch {
 		case part == "":
-		case s.Level < 5:
+		case !feature.ConfigParts.In(s.Level):
 			return fmt.Errorf("%w: part %q: parts require cluster format version 5, but the cluster is at version %d: "+
 				"upgrade every node first",
 				ErrBadDocument, part, s.Level)

@@ -1,6 +1,10 @@
 package fsm
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/quorate/quorate/internal/protocol/feature"
+)
 
 // This file records the results of the hooks that, unlike the active hook, can fail on any node.
 
@@ -35,7 +39,7 @@ func (s *State) StopHookFailures(group string) (failures []NodeHookResult) {
 // carry to bring the record up to date, as far as they fit into one Report. It returns none below
 // format version 8.
 func (s *State) UnrecordedHookResults(results []NodeHookResult) (unrecorded []NodeHookResult) {
-	if s.Level < 8 {
+	if !feature.StopFailures.In(s.Level) {
 		return nil
 	}
 	for _, r := range results {

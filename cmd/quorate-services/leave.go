@@ -15,9 +15,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/cluster/votes"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/protocol/feature"
 	"github.com/quorate/quorate/internal/util/syncx"
 )
 
@@ -146,9 +146,9 @@ func (p *ownPod) giveUpVote(ctx context.Context, d deletion) error {
 		case st.ClusterID == "" && !diagnose.AwaitsQuorum(st):
 			return nil // the node has never joined
 		case !st.Quorum: // the others may need this vote to regain it
-		case st.FormatVersion < votes.SingleVoterLevel:
+		case !feature.SingleVoter.In(st.FormatVersion):
 			return fmt.Errorf("the cluster has format version %d, and needs %d: upgrade every node first",
-				st.FormatVersion, votes.SingleVoterLevel)
+				st.FormatVersion, feature.SingleVoter.Level())
 		case hasLeft(st):
 			return nil
 		default:

@@ -13,16 +13,13 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/protocol/feature"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
-const (
-	// rerunFormatVersion is the first format version whose nodes serve the requests of this file.
-	rerunFormatVersion = 8
-	// rerunCallTimeout is the time limit for one such request. None of them waits for a hook.
-	rerunCallTimeout = 5 * time.Second
-)
+// rerunCallTimeout is the time limit for one such request. None of them waits for a hook.
+const rerunCallTimeout = 5 * time.Second
 
 // A rerunRequest asks a node to run the hook of a group's current state again.
 type rerunRequest struct {
@@ -110,7 +107,7 @@ func selectHookNode(st nodestatus.Status, v nodestatus.VIPStatus, name string) (
 			"the command on %[1]s", name, st.Node)
 	case m.Version == "":
 		return none, unavailableError("node %s has not reported its version yet; retry in a few seconds", name)
-	case m.MaxFormatVersion < rerunFormatVersion:
+	case !feature.HookRerun.In(m.MaxFormatVersion):
 		return none, fmt.Errorf("node %s runs version %s, which cannot run a hook on request; upgrade it first",
 			name, m.Version)
 	}

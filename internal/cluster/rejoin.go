@@ -11,19 +11,15 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/protocol/feature"
 	"github.com/quorate/quorate/internal/util/syncx"
 )
 
-const (
-	// replaceDelay is how long a member must be unreachable, while a new instance waits for its
-	// name or address, before the leader removes it. It outlasts an ordinary restart, so that two
-	// hosts that share a name by mistake do not replace each other at every upgrade. Safety does
-	// not depend on it.
-	replaceDelay = 10 * time.Second
-	// minReplaceFormat is the first cluster format version that checks on_quorum_loss: hold again
-	// when a removal is applied.
-	minReplaceFormat = 5
-)
+// replaceDelay is how long a member must be unreachable, while a new instance waits for its
+// name or address, before the leader removes it. It outlasts an ordinary restart, so that two
+// hosts that share a name by mistake do not replace each other at every upgrade. Safety does
+// not depend on it.
+const replaceDelay = 10 * time.Second
 
 // ErrDiscarded is returned by Run when a node with auto_rejoin has stopped because it was removed.
 var ErrDiscarded = errors.New("this node was removed from the cluster; " +
@@ -78,7 +74,7 @@ func (r *rejoiner) removeReplacedMembers(ctx context.Context) {
 // empty data directory has. It returns none unless this node is the leader.
 func (r *rejoiner) findReplacedMembers(ctx context.Context) (replaced []fsm.Node) {
 	st := r.raft.State()
-	if !r.raft.Leader().Self || st.Level < minReplaceFormat || r.supersededBy.Load() != nil {
+	if !r.raft.Leader().Self || !feature.RemovalRecheck.In(st.Level) || r.supersededBy.Load() != nil {
 		return nil
 	}
 	var candidates []netip.AddrPort

@@ -8,26 +8,18 @@ package votes
 import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/protocol/feature"
 )
 
-const (
-	// MinTolerant is the smallest number of voters that tolerates a failure.
-	MinTolerant = 3
-	// PriorityLevel is the cluster format version that introduced vote priorities. A leader of an
-	// earlier release would promote every demoted node again.
-	PriorityLevel = 8
-	// SingleVoterLevel is the cluster format version from which priorities can leave fewer than three
-	// voters. A leader of an earlier release would promote a second voter of low priority again, and
-	// does not know fsm.VoteNone.
-	SingleVoterLevel = 9
-)
+// MinTolerant is the smallest number of voters that tolerates a failure.
+const MinTolerant = 3
 
-// RequiredLevel returns the cluster format version from which a node can be given priority p.
-func RequiredLevel(p fsm.VotePriority) uint8 {
+// RequiredFeature returns the feature without which a node cannot be given priority p.
+func RequiredFeature(p fsm.VotePriority) feature.Gate {
 	if p == fsm.VoteNone {
-		return SingleVoterLevel
+		return feature.SingleVoter
 	}
-	return PriorityLevel
+	return feature.VotePriorities
 }
 
 // A Cluster is the input of the rule.
@@ -111,7 +103,7 @@ func (c Cluster) HasFreeVote(p fsm.VotePriority) bool {
 		return false
 	case p != fsm.VoteLow:
 		return staying < election.MaxVoters
-	case c.Level >= SingleVoterLevel && staying == 1:
+	case feature.SingleVoter.In(c.Level) && staying == 1:
 		return false
 	}
 	return staying < MinTolerant && !c.prefersSingleVoter()
@@ -122,7 +114,8 @@ func (c Cluster) HasFreeVote(p fsm.VotePriority) bool {
 func (c Cluster) prefersSingleVoter() bool {
 	isLow := func(n Node) bool { return isStayingVoter(n) && n.Priority == fsm.VoteLow }
 	isMember := func(n Node) bool { return isStayingVoter(n) && !n.Witness }
-	return c.Level >= SingleVoterLevel && c.count(isStayingVoter) == 2 && c.count(isMember) == 2 && c.count(isLow) == 1
+	return feature.SingleVoter.In(c.Level) &&
+		c.count(isStayingVoter) == 2 && c.count(isMember) == 2 && c.count(isLow) == 1
 }
 
 // findCandidate returns the first ready non-voter of the highest priority, or -1.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/protocol/feature"
 )
 
 // parse reads one word for each node: v is a voter and n a non-voter, + - and 0 are the priorities,
@@ -51,7 +52,7 @@ func converge(t *testing.T, level uint8, text string) (changes string, result Cl
 		minReady := MinTolerant
 		isLeavingVoter := func(o Node) bool { return o.Voter && o.Priority == fsm.VoteNone }
 		standsInTheWay := !n.Alive && c.count(isLeavingVoter) > 0
-		if n.Priority == fsm.VoteNone || standsInTheWay || level >= SingleVoterLevel && voters == 1 {
+		if n.Priority == fsm.VoteNone || standsInTheWay || feature.SingleVoter.In(level) && voters == 1 {
 			minReady = 1
 		}
 		if voters > election.MaxVoters || action == Demote && (ready < minReady || 2*ready <= voters) {
@@ -88,7 +89,7 @@ func TestNext(t *testing.T) {
 		{"high priority is not ready", "v v v v v v v n+s", ""},
 		{"all have high priority", "v+ v+ v+ v+ v+ v+ v+ n+", ""},
 	} {
-		for _, level := range []uint8{PriorityLevel, SingleVoterLevel} {
+		for _, level := range []uint8{feature.VotePriorities.Level(), feature.SingleVoter.Level()} {
 			if got, _ := converge(t, level, tc.nodes); got != tc.want {
 				t.Errorf("%s: changes for %q at level %d = %q, want %q", tc.name, tc.nodes, level, got, tc.want)
 			}
@@ -111,7 +112,10 @@ func TestTwoVoters(t *testing.T) {
 		{"a cordoned third voter is not", "v v- n-", "-2", "+3"},
 		{"a cordoned node is the third voter", "v n n-", "+2 +3", "+2 +3"},
 	} {
-		for level, want := range map[uint8]string{SingleVoterLevel: tc.want, PriorityLevel: tc.wantBefore} {
+		for level, want := range map[uint8]string{
+			feature.SingleVoter.Level():    tc.want,
+			feature.VotePriorities.Level(): tc.wantBefore,
+		} {
 			if got, _ := converge(t, level, tc.nodes); got != want {
 				t.Errorf("%s: changes for %q at level %d = %q, want %q", tc.name, tc.nodes, level, got, want)
 			}
@@ -140,7 +144,7 @@ func TestLeavingVoters(t *testing.T) {
 		{"an unreachable voter goes first", "v v0 v0x", "-3 -2"},
 		{"a leaving node is not promoted", "v n0", ""},
 	} {
-		if got, _ := converge(t, SingleVoterLevel, tc.nodes); got != tc.want {
+		if got, _ := converge(t, feature.SingleVoter.Level(), tc.nodes); got != tc.want {
 			t.Errorf("%s: changes for %q = %q, want %q", tc.name, tc.nodes, got, tc.want)
 		}
 	}
@@ -162,7 +166,7 @@ func TestLeavingTakesAtMostTenChanges(t *testing.T) {
 		for range rng.IntN(9) {
 			text += " n" + pick("", "+", "-") + pick("", "", "x")
 		}
-		changes, result := converge(t, SingleVoterLevel, text)
+		changes, result := converge(t, feature.SingleVoter.Level(), text)
 		needed := 0
 		for i, n := range result.Nodes {
 			if n.Priority != fsm.VoteNone {
@@ -183,9 +187,9 @@ func TestRandomClustersConverge(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 1))
 	pick := func(of ...string) string { return of[rng.IntN(len(of))] }
 	for range 20000 {
-		level := uint8(PriorityLevel + rng.IntN(2))
+		level := feature.VotePriorities.Level() + uint8(rng.IntN(2))
 		none := ""
-		if level >= SingleVoterLevel {
+		if feature.SingleVoter.In(level) {
 			none = "0"
 		}
 		text := "vL" + pick("", "+", "-", none)

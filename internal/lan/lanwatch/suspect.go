@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/lan"
+	"github.com/quorate/quorate/internal/protocol/feature"
 )
 
 // suspectQueueLen limits the queued path failures and burst reports.
@@ -15,7 +16,7 @@ const suspectQueueLen = 256
 // and switches can share a cable in ways that the host cannot see. It does not block, and does
 // nothing before RunHellos has started.
 func (w *Watcher) SuspectLANs(own netip.Addr, maxAge time.Duration, formatVersion func() uint8) {
-	if w.hellos.Load() != nil && formatVersion() >= vipMessageLevel {
+	if w.hellos.Load() != nil && feature.VIPMessages.In(formatVersion()) {
 		trySend(w.pathFailures, lan.PathFailure{Own: own.WithZone(""), WorkedAt: w.now().Add(-maxAge)})
 	}
 }

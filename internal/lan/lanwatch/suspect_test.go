@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/internal/protocol/feature"
 	"github.com/quorate/quorate/vipctl/hello"
 )
 
@@ -20,10 +21,10 @@ func TestSuspectLANs(t *testing.T) {
 		want    hello.State
 		dated   bool
 	}{
-		{"path on the LAN", "10.0.0.1", 0, vipMessageLevel, hello.Lost, true},
-		{"path on another network", "10.9.0.1", 0, vipMessageLevel, hello.Lost, false},
-		{"report about another LAN", "10.0.0.1", 5, vipMessageLevel, hello.Reachable, true},
-		{"older cluster", "10.0.0.1", 0, vipMessageLevel - 1, hello.Reachable, false},
+		{"path on the LAN", "10.0.0.1", 0, feature.VIPMessages.Level(), hello.Lost, true},
+		{"path on another network", "10.9.0.1", 0, feature.VIPMessages.Level(), hello.Lost, false},
+		{"report about another LAN", "10.0.0.1", 5, feature.VIPMessages.Level(), hello.Reachable, true},
+		{"older cluster", "10.0.0.1", 0, feature.VIPMessages.Level() - 1, hello.Reachable, false},
 	} {
 		f := &fakeLAN{socket: &fakeHelloSocket{hasPeer: true}}
 		withHellos(t, f, func(w *Watcher, reported func() []hello.State) {

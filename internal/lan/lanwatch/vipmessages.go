@@ -22,8 +22,6 @@ const (
 	// vipMessageMarker is the first byte of a vipMessage. These messages share a datagram type with
 	// neighbour lists, which never start with zero.
 	vipMessageMarker = 0
-	// vipMessageLevel is the cluster format version from which all nodes understand a vipMessage.
-	vipMessageLevel = 7
 	// ownerReplyTimeout is how long a node waits for the owner to name its host addresses.
 	ownerReplyTimeout = 500 * time.Millisecond
 	// vipReportTTL is how long a peer's list of unanswered VIPs is valid. The peer repeats the list

@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/protocol/feature"
 	"github.com/quorate/quorate/internal/util/syncx"
 	"github.com/quorate/quorate/vipctl/hello"
 )
@@ -94,7 +95,7 @@ func (h *helloRunner) probeVIPs(
 ) map[probeTarget]int {
 	targets := probeTargets(st)
 	failures := map[probeTarget]int{}
-	canAskOwner := st.FormatVersion >= vipMessageLevel
+	canAskOwner := feature.VIPMessages.In(st.FormatVersion)
 	freeSlots := maxFailingVIPs - len(prevFailures)
 	for i, target := range targets {
 		isNew := prevFailures[target] == 0
@@ -160,7 +161,7 @@ func listUnanswered(failures map[probeTarget]int) (out []unansweredVIP) {
 // publishUnanswered makes the result of a round known to this node's status and to the peers. prev
 // is the result of the round before.
 func (h *helloRunner) publishUnanswered(st nodestatus.Status, prev, unanswered []unansweredVIP) {
-	if st.FormatVersion >= vipMessageLevel && len(prev)+len(unanswered) > 0 {
+	if feature.VIPMessages.In(st.FormatVersion) && len(prev)+len(unanswered) > 0 {
 		h.watcher.sendVIPMessage(vipMessage{Report: &vipReport{Node: st.Node, Unanswered: unanswered}})
 	}
 	var addrs []netip.Addr

@@ -17,6 +17,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/protocol/feature"
 	"github.com/quorate/quorate/vipctl"
 	"github.com/quorate/quorate/vipctl/hello"
 )
@@ -57,7 +58,7 @@ func TestUnansweredNeedsReplyFromOwner(t *testing.T) {
 		{"cloud routes the VIP", false, "172.31.0.2/20", true, fsm.Level, false},
 		{"owner has no address", true, "", false, fsm.Level, true},
 		{"owner has no address, and no hellos", false, "", false, fsm.Level, false},
-		{"old peers", false, "10.0.0.2/24", true, vipMessageLevel - 1, false},
+		{"old peers", false, "10.0.0.2/24", true, feature.VIPMessages.Level() - 1, false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -72,7 +73,7 @@ func TestUnansweredNeedsReplyFromOwner(t *testing.T) {
 
 				time.Sleep(30 * time.Second)
 				p.wantUnanswered(t, tt.want)
-				if tt.level < vipMessageLevel && p.sent.Load() > 0 {
+				if tt.level < feature.VIPMessages.Level() && p.sent.Load() > 0 {
 					t.Errorf("sent %d VIP probe messages in a cluster whose old nodes reject them, want 0",
 						p.sent.Load())
 				}

@@ -6,6 +6,7 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/protocol/feature"
 )
 
 // Nodes run their health checks at different moments. When something that they all depend on fails
@@ -20,14 +21,11 @@ import (
 // more, the owner needs the third observation anyway, so the comparison takes no extra time. The
 // leader only combines the latest reports (placement/evidence.go), so a new leader needs no history.
 
-// checkTrendLevel is the format version from which nodes report an election.CheckTrend.
-const checkTrendLevel = 8
-
 // addCheckTrend adds to r how the group's health checks on this node compare with those on others.
 func (g *group) addCheckTrend(r *election.CheckReport) {
 	c := &g.groups.comparison
 	switch {
-	case !c.anyFailure && len(c.verifications) == 0, g.shared.State.Level < checkTrendLevel:
+	case !c.anyFailure && len(c.verifications) == 0, !feature.CheckTrends.In(g.shared.State.Level):
 	case !g.isOwner():
 		r.Trend, r.Subject = g.standbyTrend()
 	case c.anyFailure && g.lifecycle.isOpen():

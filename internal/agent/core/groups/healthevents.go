@@ -8,6 +8,7 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/protocol/feature"
 	"github.com/quorate/quorate/internal/util/pace"
 )
 
@@ -54,7 +55,7 @@ type observedCheck struct {
 // RecordHealth notes the state of the health checks of every group whose state machine ran for the
 // current event, and proposes a report for the event history if one is due.
 func (gs *Groups) RecordHealth() {
-	if gs.shared.State.Level < 8 { // older nodes cannot decode the report
+	if !feature.HealthEvents.In(gs.shared.State.Level) { // older nodes cannot decode the report
 		return
 	}
 	r := &gs.healthRecorder

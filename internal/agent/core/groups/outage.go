@@ -5,6 +5,7 @@ import (
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/protocol/feature"
 )
 
 // An outage lasts from the latest instant at which a node is known to have served the group until
@@ -56,7 +57,7 @@ func (g *group) recordOwnServiceEnd() {
 	if g.timings.firstOpenPending { // nothing was announced, so the previous outage has not ended
 		until = min(until, g.lastServed.at)
 	}
-	if g.shared.State.Level >= 8 {
+	if feature.MeasuredOutages.In(g.shared.State.Level) {
 		g.lease.servedUntil = until
 	}
 	if until > g.lastServed.at {

@@ -8,6 +8,7 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/protocol/feature"
 )
 
 // This file is the standby's side of the comparison that checktrend.go describes.
@@ -119,7 +120,7 @@ func (gs *Groups) watchSilentOwners() {
 
 func (gs *Groups) verifiesChecks() bool {
 	s := gs.shared
-	return s.State.Level >= checkTrendLevel && s.Self.Role != fsm.Witness && len(gs.healthChecks.defs) > 0
+	return feature.CheckTrends.In(s.State.Level) && s.Self.Role != fsm.Witness && len(gs.healthChecks.defs) > 0
 }
 
 // updateVerifications starts a verification for each health check that has begun to fail on an

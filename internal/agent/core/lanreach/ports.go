@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/protocol/feature"
 	"github.com/quorate/quorate/vipctl/hello"
 )
 
@@ -19,7 +20,7 @@ func (m *Monitor) updatePorts() {
 	if !m.dirty && m.lastState == m.shared.State {
 		return
 	}
-	if m.shared.State.Level == 0 || m.shared.Self.Role != fsm.Member {
+	if !feature.LANReports.In(m.shared.State.Level) || m.shared.Self.Role != fsm.Member {
 		return // at format version 0, renewals cannot report reachable LANs
 	}
 	nodesChanged := m.lastState == nil || !maps.Equal(m.lastState.Nodes, m.shared.State.Nodes)
@@ -99,7 +100,7 @@ func (m *Monitor) lanID(link core.HelloLink) uint32 {
 	lowest := link.Networks[0].Addr()
 	f.Write(lowest.AsSlice())
 	// Below format version 5, nodes compute the ID without the interface name.
-	if fsm.IsIPv6LinkLocal(lowest) && m.shared.State.Level >= 5 {
+	if fsm.IsIPv6LinkLocal(lowest) && feature.SharedLinkLocal.In(m.shared.State.Level) {
 		f.Write([]byte(link.ConfiguredName))
 	}
 	return f.Sum32()

@@ -7,6 +7,7 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/protocol/feature"
 )
 
 // A node that loses one of two networks stays alive for the voters, so nothing replaces a leader that
@@ -34,7 +35,7 @@ func (c *Controller) maybeAskForLeader() {
 		return
 	}
 	needsLeader := s.OwnsAnyGroup(s.Self.ID) && !s.HasMutualContact(s.Leader.ID)
-	if c.askedForLeader || s.State.Level < betterContactLevel || !needsLeader {
+	if c.askedForLeader || !feature.HandoverByContact.In(s.State.Level) || !needsLeader {
 		return
 	}
 	reachesLeader := func(id fsm.InstanceID) bool { return s.Contact(id, s.Leader.ID) != core.NoContact }
@@ -49,7 +50,7 @@ func (c *Controller) maybeAskForLeader() {
 // second network. The failure detector needs a whole lease, so betterConnectedVoter would react too late.
 func (c *Controller) successorOnFirstNetwork() (fsm.Node, bool) {
 	s := c.shared
-	if !s.FirstNetwork.CutOff || s.State.Level < betterContactLevel {
+	if !s.FirstNetwork.CutOff || !feature.HandoverByContact.In(s.State.Level) {
 		return fsm.Node{}, false
 	}
 	isAhead := func(id fsm.InstanceID) bool { return slices.Contains(s.FirstNetwork.Ahead, id) }

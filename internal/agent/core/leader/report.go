@@ -8,6 +8,7 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/protocol/feature"
 	"github.com/quorate/quorate/vipctl/hello"
 )
 
@@ -40,17 +41,17 @@ const (
 // AddTimings adds to the next event history report the groups that this host has begun serving, and
 // the failed health checks or expired leases that made other groups leave it.
 func (c *Controller) AddTimings(r fsm.Report) {
-	if c.shared.State.Level < 6 {
+	if !feature.FailedCheckReports.In(c.shared.State.Level) {
 		r.Failed = nil // older nodes cannot decode this field
 	}
-	if c.shared.State.Level < 7 { // nor can they decode causes
+	if !feature.LapseCauses.In(c.shared.State.Level) { // nor can they decode causes
 		r.Lapsed = nil
 		r.Reopened = slices.Clone(r.Reopened)
 		for i := range r.Reopened {
 			r.Reopened[i].Cause = fsm.LapseCause{}
 		}
 	}
-	if c.shared.State.Level < 8 { // nor the new owner's measurement of the outage
+	if !feature.MeasuredOutages.In(c.shared.State.Level) { // nor the new owner's measurement of the outage
 		r.Opened = slices.Clone(r.Opened)
 		for i := range r.Opened {
 			r.Opened[i].Outage = 0
@@ -85,7 +86,7 @@ func (c *Controller) recordDecisionTimes(a *fsm.Assign) {
 	if prev.Owner.IsZero() || o == nil || o.epoch != prev.Epoch {
 		return
 	}
-	a.StartUnknown = c.shared.State.Level >= 7 && c.isOutageStartUnknown(o, a.Reason)
+	a.StartUnknown = feature.UnknownOutageStart.In(c.shared.State.Level) && c.isOutageStartUnknown(o, a.Reason)
 	from := o.since
 	detected := c.shared.Now
 	switch a.Reason {
@@ -106,7 +107,7 @@ func (c *Controller) recordDecisionTimes(a *fsm.Assign) {
 // that owner knows how long the detection took. From format version 8 it tells the next owner, whose
 // report adds the time. That does not cover the loss of BGP sessions.
 func (c *Controller) lanLostAt(group string) election.Instant {
-	if g := c.shared.Group(group); c.shared.State.Level >= 8 && g != nil && !g.UsesBGP() {
+	if g := c.shared.Group(group); feature.MeasuredOutages.In(c.shared.State.Level) && g != nil && !g.UsesBGP() {
 		return c.shared.Now
 	}
 	return c.shared.Now.Add(-hello.LostAfter)

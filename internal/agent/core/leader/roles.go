@@ -6,6 +6,7 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/eligibility"
+	"github.com/quorate/quorate/internal/protocol/feature"
 	"github.com/quorate/quorate/internal/util/mapsx"
 )
 
@@ -16,7 +17,7 @@ func (c *Controller) hasOtherRole(s election.GroupState, applied uint64) bool {
 		return true
 	}
 	// Only a sender that has applied format version 8 reports the role separately.
-	reportsRole := c.shared.State.Level >= 8 && applied >= c.shared.State.Index
+	reportsRole := feature.RoleReports.In(c.shared.State.Level) && applied >= c.shared.State.Index
 	if eligibility.Of(s.Unfit).HidesRole && !reportsRole && c.roleGroups[s.Group] {
 		return true
 	}

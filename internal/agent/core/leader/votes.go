@@ -16,9 +16,9 @@ func (c *Controller) SetVotePriority(node string, p fsm.VotePriority) (none fsm.
 	if err != nil {
 		return none, err
 	}
-	if level := c.shared.State.Level; level < votes.RequiredLevel(p) {
+	if gate := votes.RequiredFeature(p); !gate.In(c.shared.State.Level) {
 		return none, fmt.Errorf("this vote priority requires cluster format version %d, and the cluster is at "+
-			"version %d: upgrade every node first", votes.RequiredLevel(p), level)
+			"version %d: upgrade every node first", gate.Level(), c.shared.State.Level)
 	}
 	if n.Role == fsm.Witness && p != fsm.VoteNormal {
 		return none, fmt.Errorf("node %s is a witness, which keeps its vote until it is removed", node)

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/cluster/votes"
+	"github.com/quorate/quorate/internal/protocol/feature"
 	"github.com/quorate/quorate/tests/testutil/coretest"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
@@ -66,13 +66,13 @@ func TestWitnessHasNoVotePriority(t *testing.T) {
 // A leader of format version 8 would undo both changes, so they wait until no such node is left.
 func TestSingleVoterNeedsFormatVersion(t *testing.T) {
 	c := coretest.NewCluster(t, 2, 0)
-	c.Apply(fsm.Command{Raise: &fsm.Raise{Level: votes.PriorityLevel}})
+	c.Apply(fsm.Command{Raise: &fsm.Raise{Level: feature.VotePriorities.Level()}})
 	if _, err := c.Core.Controller.SetVotePriority("n2", fsm.VoteNone); err == nil {
 		t.Error("SetVotePriority(n2, none) succeeded at format version 8, want an error")
 	}
 	c.Apply(must.Get(c.Core.Controller.SetVotePriority("n2", fsm.VoteLow))(t))
 	c.WantRaftCalls("at format version 8", c.Run(2*changeInterval))
-	c.Apply(fsm.Command{Raise: &fsm.Raise{Level: votes.SingleVoterLevel}})
+	c.Apply(fsm.Command{Raise: &fsm.Raise{Level: feature.SingleVoter.Level()}})
 	c.WantRaftCalls("at format version 9", c.Run(3*changeInterval), "demote n2")
 }
 

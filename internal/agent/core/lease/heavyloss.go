@@ -1,8 +1,8 @@
 package lease
 
+import "github.com/quorate/quorate/internal/protocol/feature"
+
 const (
-	// heavyLossLevel is the format version from which nodes report election.Health.HeavyLoss.
-	heavyLossLevel = 8
 	// A node reports heavy loss from when its estimate reaches heavyLossBegins until it falls below
 	// heavyLossEnds. Retransmission keeps a lease at much higher loss, but the estimate is noisy and
 	// needs some seconds to rise.
@@ -18,5 +18,5 @@ func (m *Manager) updateHeavyLoss() {
 		threshold = heavyLossEnds
 	}
 	loss := m.majorityLoss(m.majorityTime((*peerPath).lastMutualContact))
-	m.shared.HeavyLoss = m.shared.State.Level >= heavyLossLevel && loss >= threshold
+	m.shared.HeavyLoss = feature.HeavyLoss.In(m.shared.State.Level) && loss >= threshold
 }
