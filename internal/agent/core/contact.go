@@ -77,17 +77,6 @@ func (s *NodeState) HasSharedWitness() bool {
 	return s.AnyOtherNode(func(n fsm.Node) bool { return s.Peer(n.ID).NeverLeads })
 }
 
-// ShouldDeferHistory reports whether entries that only add to the event history must wait. They must
-// while a host with the whole log reaches a shared witness, but not this node, the leader. Any further
-// entry would cost that host the witness's vote, so it could not take over for the rest of the cut.
-func (s *NodeState) ShouldDeferHistory() bool {
-	isCutOff := func(n fsm.Node) bool {
-		return n.Role == fsm.Member && s.Peer(n.ID).Applied >= s.State.Index && !s.HasMutualContact(n.ID) &&
-			s.Detector.ReachableByMajority(s.Now, n.ID, s.VoterLog.Last)
-	}
-	return s.Leader.Self && s.HasSharedWitness() && s.AnyOtherNode(isCutOff)
-}
-
 // HasRecentReport reports whether a peer's PeerReport is less than a lease old. Receiving its renewals
 // is not enough: parts may be missing, or a renewal may refer to a group list that never arrived.
 func (s *NodeState) HasRecentReport(now election.Instant, id fsm.InstanceID) bool {

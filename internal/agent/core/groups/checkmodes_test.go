@@ -12,25 +12,6 @@ import (
 	"github.com/quorate/quorate/tests/testutil/coretest"
 )
 
-// ownerWithChecks returns the owner of a group that uses the given health checks.
-func ownerWithChecks(t *testing.T, checks ...fsm.Check) *coretest.SingleNode {
-	s := coretest.NewOwner(t)
-	s.Apply(fsm.Command{Raise: &fsm.Raise{Level: fsm.Level}})
-	doc := s.State.Document
-	doc.Groups = slices.Clone(doc.Groups)
-	for _, c := range checks {
-		c.Process = "app"
-		c.Interval = time.Second
-		c.Timeout = time.Second
-		c.Rise = 1
-		c.Fall = 1
-		doc.Checks = append(doc.Checks, c)
-		doc.Groups[0].Checks = append(doc.Groups[0].Checks, c.Name)
-	}
-	s.ReplaceConfig(doc)
-	return s
-}
-
 // reportedReason returns the reason for ineligibility that the node reports to its peers.
 func reportedReason(s *coretest.SingleNode) election.Unfit {
 	return s.Core.Controller.LastReport(s.Self.ID, "web").Unfit
@@ -43,7 +24,7 @@ func hasFinding(s *coretest.SingleNode, id string) bool {
 
 // A failing role check must keep the group away from a node, and must be a fault only on the owner.
 func TestRoleCheck(t *testing.T) {
-	s := ownerWithChecks(t, fsm.Check{Name: "primary", SelectsRole: true}, fsm.Check{Name: "alive"})
+	s := coretest.NewOwnerWithChecks(t, fsm.Check{Name: "primary", SelectsRole: true}, fsm.Check{Name: "alive"})
 	s.SetCheckResult("alive", true)
 	s.SetCheckResult("primary", false)
 	s.Advance(3 * time.Second)
@@ -103,7 +84,7 @@ func TestPeerIneligibilityWarnings(t *testing.T) {
 
 // TestOwnerCheckStatus follows a node's reports from the start period to the end of its backoff.
 func TestOwnerCheckStatus(t *testing.T) {
-	s := ownerWithChecks(t, fsm.Check{Name: "app", OwnerOnly: true, StartPeriod: 2 * time.Second})
+	s := coretest.NewOwnerWithChecks(t, fsm.Check{Name: "app", OwnerOnly: true, StartPeriod: 2 * time.Second})
 	want := func(reason election.Unfit, problem string) {
 		t.Helper()
 		got := reportedReason(s)

@@ -6,10 +6,11 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/tests/testutil/coretest"
 )
 
 func TestOwnerTrend(t *testing.T) {
-	s := ownerWithChecks(t, fsm.Check{Name: "gateway"}, fsm.Check{Name: "disk", Weight: -10},
+	s := coretest.NewOwnerWithChecks(t, fsm.Check{Name: "gateway"}, fsm.Check{Name: "disk", Weight: -10},
 		fsm.Check{Name: "primary", SelectsRole: true})
 	if s.State.Level < fsm.Level {
 		s.Apply(fsm.Command{Raise: &fsm.Raise{Level: fsm.Level}})

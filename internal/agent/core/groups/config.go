@@ -47,7 +47,6 @@ func (gs *Groups) OnConfigChanged() {
 // due. It also updates each group's owner and epoch from the replicated state.
 func (gs *Groups) OnAssignmentsApplied() {
 	gs.PreviousRun.Start()
-	gs.recheckRecordedFailures()
 	for _, g := range gs.table.all() {
 		g.applyAssignment()
 	}

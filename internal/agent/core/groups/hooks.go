@@ -109,7 +109,7 @@ func (g *group) onServiceAdvanced() {
 	}
 	if finished := g.service.Finished(); finished != g.notified.finished {
 		g.notified.finished = finished
-		g.groups.hookReports.due = true
+		g.groups.history.OnHookFinished()
 		if g.lifecycle.phase == preparing { // the before_active hook may have been removed
 			g.MarkDirty()
 		}
@@ -127,7 +127,7 @@ func (gs *Groups) onHookFinished(ev core.HookFinished) {
 		before := g.service.Failure()
 		g.service.OnFinished(ev) // ignores a result that the shared leftover service has handled
 		if failure := g.service.Failure(); failure != before && failure.Hook.IsStop() {
-			gs.hookReports.addStopFailure(g)
+			gs.reportStopFailure(g)
 		}
 		g.MarkDirty()
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/agent/core/history"
 	"github.com/quorate/quorate/internal/agent/core/service"
 )
 
@@ -113,7 +114,7 @@ func (gs *Groups) stopLeftover(def fsm.Group, residue service.Residue, stored *f
 	m.Enter(core.HookInput{
 		Hook:      core.HookBackup,
 		Epoch:     stored.Assignments[def.Name].Epoch,
-		Reason:    reasonLeaseExpired,
+		Reason:    history.ReasonLeaseExpired,
 		Addresses: def.Addresses,
 	})
 }

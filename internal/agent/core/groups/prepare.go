@@ -25,9 +25,8 @@ type preparation struct {
 	succeededAt  election.Instant // when the hook succeeded; zero until then
 	recentOwners []fsm.InstanceID // see fsm.State.RecentOwners, which is too slow to call repeatedly
 	awaited      fsm.InstanceID   // the node on which the service has yet to stop; zero if there is none
-	// mayBegin is true once the wait for the other nodes is over, and outcome records why it ended.
+	// mayBegin is true once the wait for the other nodes is over.
 	mayBegin bool
-	outcome  fsm.StopOutcome
 	// isRetry is true if the hook has failed here before, and no node has served the group since.
 	isRetry bool
 }
@@ -60,7 +59,7 @@ func (g *group) advancePreparing() {
 	}
 	g.onStartSucceeded()
 	g.preparation.succeededAt = g.shared.Now
-	g.timings.preparedAt = g.shared.Now
+	g.history.OnPrepared()
 	g.lifecycle.setPhase(binding)
 	g.install()
 }
@@ -108,8 +107,7 @@ func (g *group) awaitStopElsewhere() {
 	}
 	g.setAwaited(fsm.InstanceID{})
 	p.mayBegin = true
-	p.outcome = outcome
-	g.timings.stoppedElsewhereAt = g.shared.Now
+	g.history.OnStoppedElsewhere(outcome)
 }
 
 // stopOutcomeOn reports whether the wait for another member is over. If the member owned the group

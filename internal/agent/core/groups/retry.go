@@ -34,7 +34,7 @@ func (g *group) recordFailure(a service.FailedAttempt) {
 // onStartFailed releases a group whose before_active hook has failed, and starts the backoff.
 func (g *group) onStartFailed(failure string) {
 	if g.backoff.Failures == 0 || !g.isStartUnproven() { // further failures would only fill the history
-		g.groups.hookReports.addStartFailure(g, failure)
+		g.groups.history.OnStartFailed(g.name, failure)
 	}
 	g.startError = failure
 	g.recordFailure(service.FailedAttempt{

@@ -80,7 +80,7 @@ func (g *group) extendRoutine() {
 	g.lifecycle.leaseDueAt = 0
 	g.extendDeadline()
 	g.watchDeadline()
-	g.timings.deadline = g.lifecycle.deadline
+	g.history.OnLeaseExtended(g.lifecycle.deadline)
 }
 
 // NotableReports returns the reports of the configured groups, except for those that are known to

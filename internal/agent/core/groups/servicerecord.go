@@ -30,7 +30,7 @@ func (gs *Groups) inheritServices() {
 			g.service.Inherit(residues[g.name])
 		}
 		if g.service.Failure().Hook.IsStop() { // a start hook would clear it before the next report
-			gs.hookReports.addStopFailure(g)
+			gs.reportStopFailure(g)
 		}
 		gs.record.isOutdated = gs.record.isOutdated || g.service.HasAny()
 	}

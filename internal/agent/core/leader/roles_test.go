@@ -10,7 +10,7 @@ import (
 
 func TestHasOtherRole(t *testing.T) {
 	const index = 10
-	c := New(core.NewNodeState(core.Config{}))
+	c := New(core.NewNodeState(core.Config{}), nil)
 	c.shared.State = &fsm.State{Index: index, Document: fsm.Document{
 		Checks: []fsm.Check{{Name: "primary", SelectsRole: true}, {Name: "alive"}},
 		Groups: []fsm.Group{

@@ -17,6 +17,6 @@ func (m *Manager) updateHeavyLoss() {
 	if m.shared.HeavyLoss {
 		threshold = heavyLossEnds
 	}
-	loss := m.majorityLoss(m.majorityTime((*peerPath).lastMutualContact))
+	loss := m.MajorityLoss(m.majorityTime((*peerPath).lastMutualContact))
 	m.shared.HeavyLoss = feature.HeavyLoss.In(m.shared.State.Level) && loss >= threshold
 }

@@ -32,10 +32,9 @@ const maxRetransmits = 12
 
 // A peerPath holds this node's knowledge of the network path to one peer.
 type peerPath struct {
-	meter  election.LinkMeter
-	clock  peerClock
-	offset offsetBounds
-	jumps  jumpMeter
+	meter election.LinkMeter
+	clock peerClock
+	jumps jumpMeter
 	// The peer seems to have been paused with its clock stopped, and was sent no renewal since.
 	needsStamp bool
 	// replyTime is the smoothed time that the peer takes to reply to a renewal, or zero if unknown.
@@ -123,7 +122,6 @@ func (m *Manager) recordReply(a election.Answer) {
 func (m *Manager) OnPeerRenewal(r election.Renewal) {
 	p := m.pathTo(r.From)
 	p.clock.update(m.shared.Now, r.Stamp)
-	p.offset.record(m.shared, r)
 	p.meter.OnReceived(m.shared.Now, r, m.shared.Self.ID, m.shared.Detector.SilenceTimeout(r.From))
 	age := r.ContactAge(m.shared.Self.ID)
 	if age < 0 {
@@ -250,6 +248,12 @@ func (m *Manager) firstUnconfirmed() election.Instant {
 		return since
 	}
 	return confirmed.Add(m.shared.RenewInterval)
+}
+
+// LastDelivered returns the latest time at which a majority of the voters is known to have received
+// a renewal from this node.
+func (m *Manager) LastDelivered() election.Instant {
+	return m.majorityTime(func(p *peerPath) election.Instant { return p.lastDelivered })
 }
 
 // majorityTime returns the latest instant that a majority of the voters has reached or passed,

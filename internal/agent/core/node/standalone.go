@@ -7,6 +7,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/agent/core/groups"
+	"github.com/quorate/quorate/internal/agent/core/history"
 	"github.com/quorate/quorate/internal/agent/core/lanreach"
 	"github.com/quorate/quorate/internal/nodestatus"
 )
@@ -43,9 +44,10 @@ func NewStandalone(cfg core.StandaloneConfig) *Standalone {
 		owned[g.Name] = fsm.Assignment{Owner: standaloneID}
 	}
 	s.SetState(&fsm.State{Document: doc, Assignments: owned})
+	lans := lanreach.New(s, nopCluster{})
 	return &Standalone{
 		Shared:   s,
-		groups:   groups.New(s, nopCluster{}, nopCluster{}, lanreach.New(s, nopCluster{})),
+		groups:   groups.New(s, nopCluster{}, nopCluster{}, lans, history.New(s, nopCluster{})),
 		nextTick: cfg.StartedAt,
 	}
 }
@@ -56,7 +58,7 @@ type nopCluster struct{}
 func (nopCluster) Release([]election.GroupRelease) {}
 func (nopCluster) InvalidateRequests()             {}
 
-func (nopCluster) CauseOfExpiry(election.Instant) fsm.LapseCause { return fsm.LapseCause{} }
+func (nopCluster) MajorityLoss(election.Instant) float64 { return 0 }
 
 func (nopCluster) Decide()                      {}
 func (nopCluster) OnGroupOpened(string, uint64) {}

@@ -1,4 +1,4 @@
-package groups_test
+package history_test
 
 import (
 	"errors"
@@ -24,7 +24,7 @@ type recordingNode struct {
 }
 
 func newRecordingNode(t *testing.T, checks ...fsm.Check) *recordingNode {
-	return &recordingNode{SingleNode: ownerWithChecks(t, checks...), t: t}
+	return &recordingNode{SingleNode: coretest.NewOwnerWithChecks(t, checks...), t: t}
 }
 
 // run advances time by d, and then commits the health reports that the node has proposed.

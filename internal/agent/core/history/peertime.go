@@ -1,6 +1,7 @@
-package lease
+package history
 
 import (
+	"maps"
 	"slices"
 	"time"
 
@@ -10,8 +11,7 @@ import (
 )
 
 // This file converts the timestamps of peers to this node's clock, for the event history. The time
-// of arrival would not do, because datagrams can be delayed, and wait while this node is paused. No
-// decision depends on the result.
+// of arrival would not do, because datagrams can be delayed, and wait while this node is paused.
 
 // offsetSamples is how many samples of a peer's clock are kept. More would tolerate longer delays,
 // but let the clocks drift further apart.
@@ -23,6 +23,24 @@ type offsetBounds struct {
 	// A renewal was sent before it arrived, which gives a lower bound. It was sent after the time
 	// that it echoes, which gives an upper bound. Only voters get an echo.
 	lower, upper []time.Duration
+}
+
+// SamplePeerClock is called for each new renewal of a peer.
+func (r *Recorder) SamplePeerClock(renewal election.Renewal) {
+	b := r.peerClocks[renewal.From]
+	if b == nil {
+		b = &offsetBounds{}
+		r.peerClocks[renewal.From] = b
+	}
+	b.record(r.shared, renewal)
+}
+
+// forgetRemovedPeers drops the samples of nodes that have left the cluster and have no vote.
+func (r *Recorder) forgetRemovedPeers() {
+	maps.DeleteFunc(r.peerClocks, func(id fsm.InstanceID, _ *offsetBounds) bool {
+		_, isMember := r.shared.State.Nodes[id]
+		return !isMember && !r.shared.MayVote(id)
+	})
 }
 
 func (b *offsetBounds) record(s *core.NodeState, r election.Renewal) {
@@ -55,19 +73,19 @@ func appendSample(samples []time.Duration, d time.Duration) []time.Duration {
 	return append(samples, d)
 }
 
-// LocalTime converts a recent timestamp of a peer to this node's clock, or returns zero if the
+// localTime converts a recent timestamp of a peer to this node's clock, or returns zero if the
 // peer's clock is unknown. On a voter the result errs on the early side. On other nodes it is late
 // by the delay of the fastest recent renewal.
-func (m *Manager) LocalTime(peer fsm.InstanceID, stamp election.Timestamp) election.Instant {
-	p := m.retransmit.paths[peer]
-	if p == nil || p.offset.boot != stamp.Boot || len(p.offset.lower) == 0 {
+func (r *Recorder) localTime(peer fsm.InstanceID, stamp election.Timestamp) election.Instant {
+	b := r.peerClocks[peer]
+	if b == nil || b.boot != stamp.Boot {
 		return 0
 	}
-	offset := slices.Max(p.offset.lower)
-	if len(p.offset.upper) > 0 {
-		offset = max(offset, slices.Min(p.offset.upper))
-	} else if m.shared.VoterLog.Last.Has(m.shared.Self.ID) {
+	offset := slices.Max(b.lower)
+	if len(b.upper) > 0 {
+		offset = max(offset, slices.Min(b.upper))
+	} else if r.shared.VoterLog.Last.Has(r.shared.Self.ID) {
 		return 0
 	}
-	return max(0, min(m.shared.Now, stamp.At.Add(-offset)))
+	return max(0, min(r.shared.Now, stamp.At.Add(-offset)))
 }

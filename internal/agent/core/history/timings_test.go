@@ -1,4 +1,4 @@
-package groups_test
+package history_test
 
 import (
 	"errors"
@@ -123,5 +123,29 @@ func TestNoReportWithoutAGap(t *testing.T) {
 					o)
 			}
 		}
+	}
+}
+
+const maxReportItems = 128
+
+// A leader must report how long its proposals took, in few log entries even if there were many
+// proposals.
+func TestReportsAreBatched(t *testing.T) {
+	s := coretest.NewFollowerOwner(t, func(*coretest.SingleNode) {})
+	for i := range 2*maxReportItems + 1 {
+		s.Core.History.AddTimings(fsm.Report{Opened: []fsm.TakeoverTiming{{Group: "web", Epoch: uint64(i)}}})
+	}
+	var all []fsm.Report
+	for range 5 {
+		got := coretest.Reports(s.EffectsDuring(func() { s.Advance(2 * coretest.ReportDelay) }))
+		for i := range got {
+			s.Step(Proposed{Command: fsm.Command{Report: &got[i]}})
+		}
+		all = append(all, got...)
+	}
+	if len(all) != 3 || len(all[0].Opened) != maxReportItems || len(all[2].Opened) != 1 ||
+		all[2].Opened[0].Epoch != 2*maxReportItems {
+		t.Errorf("%d timings were proposed in %d reports, want 3 in order, with %d timings in the first and 1 in the last",
+			2*maxReportItems+1, len(all), maxReportItems)
 	}
 }

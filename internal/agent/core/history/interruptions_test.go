@@ -1,4 +1,4 @@
-package lease
+package history
 
 import (
 	"testing"
@@ -7,24 +7,26 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/agent/core/lease"
 )
 
 // TestPausesAreAttributed checks the two ways in which a node learns that it was paused: from a
 // late tick, and from a peer's clock if its own clock stood still.
 func TestPausesAreAttributed(t *testing.T) {
 	const (
-		lease, renew = 240 * time.Millisecond, 60 * time.Millisecond
-		length       = 1400 * time.Millisecond
+		leaseTime, renew = 240 * time.Millisecond, 60 * time.Millisecond
+		length           = 1400 * time.Millisecond
 	)
 	for _, kind := range []fsm.LapseCauseKind{fsm.CausePaused, fsm.CauseClockStopped} {
 		self := fsm.InstanceID{1}
 		peer := fsm.InstanceID{2}
-		s := core.NewNodeState(core.Config{Self: fsm.Node{ID: self}, StartedAt: 1, Lease: lease, RenewInterval: renew})
+		s := core.NewNodeState(core.Config{Self: fsm.Node{ID: self}, StartedAt: 1, Lease: leaseTime, RenewInterval: renew})
 		s.SetVoterLog(election.VoterLog{
 			Last:          election.VoterSet{Voters: []fsm.InstanceID{self, peer}},
 			LastCommitted: true,
 		})
-		m := New(s)
+		m := lease.New(s)
+		r := New(s, m)
 		peerClock := election.Instant(time.Hour)
 		// step lets one renewal interval pass, plus the given extra time on each clock.
 		step := func(ownExtra, peerExtra time.Duration) {
@@ -36,27 +38,27 @@ func TestPausesAreAttributed(t *testing.T) {
 				Stamp:  election.Timestamp{Boot: election.BootID{1}, At: peerClock},
 				Hears:  []election.PeerContact{{Node: self}},
 			})
-			m.Tick(due)
+			r.OnTick(Tick{Due: due, LastDelivered: m.LastDelivered(), ClockJump: m.MeasureClockJump()})
 		}
 		for range 100 {
 			step(0, 0)
 		}
-		deadline := s.Now.Add(lease)
-		if cause := m.CauseOfExpiry(deadline); cause.Kind != 0 {
-			t.Errorf("CauseOfExpiry without an interruption = %+v, want no cause", cause)
+		deadline := s.Now.Add(leaseTime)
+		if cause := r.causeOfExpiry(deadline); cause.Kind != 0 {
+			t.Errorf("causeOfExpiry without an interruption = %+v, want no cause", cause)
 		}
 		var ownPause time.Duration
 		if kind == fsm.CausePaused {
 			ownPause = length
 		}
 		step(ownPause, length)
-		if cause := m.CauseOfExpiry(deadline); cause.Kind != kind || (cause.For-length).Abs() > renew {
-			t.Errorf("CauseOfExpiry after an interruption = %+v, want kind %v for about %v", cause, kind, length)
+		if cause := r.causeOfExpiry(deadline); cause.Kind != kind || (cause.For-length).Abs() > renew {
+			t.Errorf("causeOfExpiry after an interruption = %+v, want kind %v for about %v", cause, kind, length)
 		}
-		if got := m.LongestPause(s.Now.Add(9 * time.Minute)); got != length {
+		if got := r.LongestPause(s.Now.Add(9 * time.Minute)); got != length {
 			t.Errorf("%v: LongestPause after 9 minutes = %v, want %v", kind, got, length)
 		}
-		if got := m.LongestPause(s.Now.Add(11 * time.Minute)); got != 0 {
+		if got := r.LongestPause(s.Now.Add(11 * time.Minute)); got != 0 {
 			t.Errorf("%v: LongestPause after 11 minutes = %v, want 0", kind, got)
 		}
 	}

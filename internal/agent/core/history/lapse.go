@@ -1,4 +1,4 @@
-package groups
+package history
 
 import (
 	"github.com/quorate/quorate/election"
@@ -6,8 +6,8 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 )
 
-// reasonLeaseExpired is the reason reported when a group is closed because its lease has expired.
-const reasonLeaseExpired = "lease-expired"
+// ReasonLeaseExpired is the reason reported when a group is closed because its lease has expired.
+const ReasonLeaseExpired = "lease-expired"
 
 // A lapse records that the leader took a group from this node because the node was lost, until the
 // node has reported the cause to the event history.
@@ -17,8 +17,11 @@ type lapse struct {
 	learnedAt election.Instant
 }
 
+// NeedsUpdate reports whether Update must be called again even if nothing happens to the group.
+func (g *Group) NeedsUpdate() bool { return g.lapse.epoch != 0 }
+
 // recordLapse is called when the group has left this node, before its timings are reset.
-func (g *group) recordLapse() {
+func (g *Group) recordLapse() {
 	if g.timings.deadline == 0 { // this process never served the group under that assignment
 		return
 	}
@@ -27,19 +30,19 @@ func (g *group) recordLapse() {
 	}
 }
 
-// explainLapse returns the cause of a recorded lapse, once. It first waits until the node has been
+// explainLapse reports the cause of a recorded lapse, once. It first waits until the node has been
 // back in contact for some renewals, because only then is the length of the interruption known.
-func (g *group) explainLapse() (fsm.LeaseLapse, bool) {
+func (g *Group) explainLapse() {
 	l := g.lapse
 	if l.epoch == 0 || g.shared.Since(l.learnedAt) < g.shared.Lease || !g.shared.HasQuorum() {
-		return fsm.LeaseLapse{}, false
+		return
 	}
 	g.lapse = lapse{}
-	cause := g.groups.voters.CauseOfExpiry(l.deadline)
+	cause := g.recorder.causeOfExpiry(l.deadline)
 	if cause.Kind == 0 {
-		return fsm.LeaseLapse{}, false
+		return
 	}
-	g.LogForGroup(core.Warn, "the group failed over because "+cause.Describe("this node"),
-		"epoch", l.epoch, "cause", cause.Kind.String())
-	return fsm.LeaseLapse{Group: g.name, Epoch: l.epoch, Cause: cause}, true
+	g.shared.Log(core.Warn, "the group failed over because "+cause.Describe("this node"),
+		"group", g.name, "epoch", l.epoch, "cause", cause.Kind.String())
+	g.recorder.AddTimings(fsm.Report{Lapsed: []fsm.LeaseLapse{{Group: g.name, Epoch: l.epoch, Cause: cause}}})
 }

@@ -1,0 +1,110 @@
+package history
+
+import (
+	"slices"
+	"time"
+
+	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/protocol/feature"
+)
+
+const (
+	// reportDelay is how long failover timings are collected before they are proposed for the event
+	// history. When many groups move at once, their timings then share one log entry, which comes
+	// after the assignments and so does not delay them.
+	reportDelay = time.Second
+	// maxReportItems limits the length of each list in one fsm.Report, the log entry that carries
+	// failover timings.
+	maxReportItems = 128
+)
+
+// A timingQueue holds the failover timings that have not been recorded in the event history yet.
+type timingQueue struct {
+	fsm.Report                  // content of the next reports
+	dueAt      election.Instant // earliest time to propose the next report
+	inFlight   bool
+}
+
+// AddTimings adds to the next event history report the groups that this host has begun serving, and
+// the failed health checks or expired leases that made other groups leave it.
+func (r *Recorder) AddTimings(add fsm.Report) {
+	if !feature.FailedCheckReports.In(r.shared.State.Level) {
+		add.Failed = nil // older nodes cannot decode this field
+	}
+	if !feature.LapseCauses.In(r.shared.State.Level) { // nor can they decode causes
+		add.Lapsed = nil
+		add.Reopened = slices.Clone(add.Reopened)
+		for i := range add.Reopened {
+			add.Reopened[i].Cause = fsm.LapseCause{}
+		}
+	}
+	if !feature.MeasuredOutages.In(r.shared.State.Level) { // nor the new owner's measurement of the outage
+		add.Opened = slices.Clone(add.Opened)
+		for i := range add.Opened {
+			add.Opened[i].Outage = 0
+			add.Opened[i].StartUnknown = false
+		}
+	}
+	if len(add.Opened)+len(add.Reopened)+len(add.Failed)+len(add.Lapsed) > 0 {
+		r.scheduleReport()
+		all := &r.timings
+		all.Lapsed = append(all.Lapsed, add.Lapsed...)
+		all.Opened = append(all.Opened, add.Opened...)
+		all.Reopened = append(all.Reopened, add.Reopened...)
+		all.Failed = append(all.Failed, add.Failed...)
+	}
+}
+
+// scheduleReport sets the time of the next report if none is pending. The delay lets the timings of
+// many groups share one report.
+func (r *Recorder) scheduleReport() {
+	if q := &r.timings; q.isEmpty() {
+		q.dueAt = r.shared.Now.Add(reportDelay)
+	}
+}
+
+// ProposeTimings proposes a Raft entry that adds the pending failover timings to the event history,
+// once they are due. Nothing else depends on the timings, so they can wait.
+func (r *Recorder) ProposeTimings() {
+	q := &r.timings
+	if q.inFlight || r.shared.Now < q.dueAt || r.shared.Leader.ID.IsZero() || r.shared.Stopping || q.isEmpty() {
+		return
+	}
+	if r.shouldDefer() {
+		return
+	}
+	q.inFlight = true
+	r.shared.Emit(core.Propose{Command: fsm.Command{Report: &fsm.Report{
+		Opened:    reportChunk(q.Opened),
+		Reopened:  reportChunk(q.Reopened),
+		Committed: reportChunk(q.Committed),
+		Failed:    reportChunk(q.Failed),
+		Lapsed:    reportChunk(q.Lapsed),
+	}}})
+}
+
+// onTimingsProposed handles the result of proposing failover timings for the event history, and
+// schedules a retry if the proposal failed.
+func (r *Recorder) onTimingsProposed(sent *fsm.Report, err error) {
+	q := &r.timings
+	q.inFlight = false
+	if err != nil {
+		q.dueAt = r.shared.Now.Add(reportDelay)
+		return
+	}
+	q.dueAt = r.shared.Now
+	q.Opened = q.Opened[len(sent.Opened):]
+	q.Committed = q.Committed[len(sent.Committed):]
+	q.Reopened = q.Reopened[len(sent.Reopened):]
+	q.Failed = q.Failed[len(sent.Failed):]
+	q.Lapsed = q.Lapsed[len(sent.Lapsed):]
+}
+
+func (q *timingQueue) isEmpty() bool {
+	return len(q.Opened)+len(q.Reopened)+len(q.Committed)+len(q.Failed)+len(q.Lapsed) == 0
+}
+
+// reportChunk returns a copy of the leading items that fit into one report.
+func reportChunk[T any](all []T) []T { return slices.Clone(all[:min(len(all), maxReportItems)]) }

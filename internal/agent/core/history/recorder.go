@@ -1,0 +1,80 @@
+// Package history measures what happens on one node, and proposes it for the cluster's event
+// history: the phases of takeovers, the length of outages, why leases expired, and the results of
+// hooks and health checks. Like the rest of the core it does no I/O.
+//
+// The other packages of the core tell history what happened, and base no assignment, lease or
+// address on its state. A stopping node asks one question: Recorder.HasUnrecordedStopFailure. Once
+// committed, a report is replicated state like any other, from which placement learns whether an
+// owner has brought its group up.
+package history
+
+import (
+	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/agent/core"
+)
+
+// A Recorder holds this node's observations until they are in the event history.
+type Recorder struct {
+	shared *core.NodeState
+	links  Links
+
+	groups        map[string]*Group
+	proposals     map[string]proposal // this leader's assignments that are not applied yet, by group
+	peerClocks    map[fsm.InstanceID]*offsetBounds
+	interruptions interruptionLog
+	lostTimeAt    election.Instant // see OnTimeLost; zero if never
+
+	timings timingQueue
+	hooks   hookReporter
+	health  healthRecorder
+}
+
+// Links provides the lease protocol's measurements of the links to the voters.
+type Links interface {
+	// MajorityLoss returns the packet loss, from 0 to 1, to the best majority of the voters that were
+	// in contact at the given time.
+	MajorityLoss(at election.Instant) float64
+}
+
+// New returns the Recorder of a process that has observed nothing yet.
+func New(s *core.NodeState, links Links) *Recorder {
+	return &Recorder{
+		shared:     s,
+		links:      links,
+		groups:     map[string]*Group{},
+		proposals:  map[string]proposal{},
+		peerClocks: map[fsm.InstanceID]*offsetBounds{},
+		health:     healthRecorder{checks: map[string]*observedCheck{}},
+	}
+}
+
+// OnApplied is called for each new replicated state.
+func (r *Recorder) OnApplied() {
+	r.forgetRemovedPeers()
+	r.recheckRecordedFailures()
+}
+
+// OnProposed handles the result of proposing a report.
+func (r *Recorder) OnProposed(report *fsm.Report, err error) {
+	switch {
+	case len(report.Hooks)+len(report.NodeHooks) > 0:
+		r.onHooksProposed(report, err)
+	case len(report.HealthChanges) > 0:
+		r.onHealthProposed(err)
+	default:
+		r.onTimingsProposed(report, err)
+	}
+}
+
+// shouldDefer reports whether entries that only add to the event history must wait. They must
+// while a host with the whole log reaches a shared witness, but not this node, the leader. Any further
+// entry would cost that host the witness's vote, so it could not take over for the rest of the cut.
+func (r *Recorder) shouldDefer() bool {
+	s := r.shared
+	isCutOff := func(n fsm.Node) bool {
+		return n.Role == fsm.Member && s.Peer(n.ID).Applied >= s.State.Index && !s.HasMutualContact(n.ID) &&
+			s.Detector.ReachableByMajority(s.Now, n.ID, s.VoterLog.Last)
+	}
+	return s.Leader.Self && s.HasSharedWitness() && s.AnyOtherNode(isCutOff)
+}
