@@ -9,7 +9,7 @@ import (
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/protocol/rpclimit"
+	"github.com/quorate/quorate/internal/protocol"
 )
 
 // ProposeResult is the result of a command that the leader has committed and applied.
@@ -110,7 +110,7 @@ type (
 )
 
 // maxBodySize is the size limit for requests and replies, in bytes.
-const maxBodySize = rpclimit.MaxBodySize
+const maxBodySize = protocol.MaxRPCBodySize
 
 // RPC paths. Each includes the protocol version.
 const (

@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/quorate/quorate/internal/protocol/rafttiming"
+	"github.com/quorate/quorate/internal/protocol"
 )
 
 // wrapTransports puts wrap in front of the transport of every node that starts afterwards.
@@ -49,7 +49,7 @@ func TestLeaderSendsEveryHeartbeat(t *testing.T) {
 			time.Sleep(time.Minute)
 			const followers = 2
 			interval := followers * time.Minute / time.Duration(max(1, sent.Load()-before))
-			if want := min(TimeoutForLease(lease)/5, rafttiming.MaxHeartbeatInterval); interval > want {
+			if want := min(TimeoutForLease(lease)/5, protocol.MaxHeartbeatInterval); interval > want {
 				t.Errorf("with a lease of %v, the leader sends a heartbeat every %v, want at most %v",
 					lease, interval, want)
 			}
@@ -68,7 +68,7 @@ func (l legacyTransport) AppendEntries(
 	id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
 ) error {
 	if last, ok := l.lastSent.Load(id); ok && isHeartbeat(args) &&
-		time.Since(last.(time.Time)) < rafttiming.LegacyHeartbeatInterval {
+		time.Since(last.(time.Time)) < protocol.LegacyHeartbeatInterval {
 		*resp = raft.AppendEntriesResponse{Term: args.Term, Success: true}
 		return nil
 	}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/quorate/quorate/internal/protocol/rafttiming"
+	"github.com/quorate/quorate/internal/protocol"
 )
 
 // fastPathTransport is a transport whose heartbeats the test delivers.
@@ -78,7 +78,7 @@ func TestHeartbeatsThatChangeTheTermWait(t *testing.T) {
 				r, ok)
 		}
 		newer := beats.beat(leader, term+3)
-		if r, ok := within(rafttiming.MinTimeout-time.Millisecond, newer); ok {
+		if r, ok := within(protocol.MinRaftTimeout-time.Millisecond, newer); ok {
 			t.Errorf("heartbeat of a newer term got the response %+v while the disk hangs, want it to wait for the main loop",
 				r)
 		}

@@ -14,7 +14,7 @@ import (
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/protocol/rafttiming"
+	"github.com/quorate/quorate/internal/protocol"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -130,9 +130,9 @@ func TestCampaignMovesLeadershipAtOnce(t *testing.T) {
 		before := time.Now()
 		must.Do(t, to.Campaign(t.Context()))
 		waitUntil(t, "n3 leads", func() bool { return to.Leader().Self })
-		if took := time.Since(before); took > rafttiming.MinTimeout/2 {
+		if took := time.Since(before); took > protocol.MinRaftTimeout/2 {
 			t.Errorf("the election after Campaign took %v, want at most %v, well before Raft's own timeout",
-				took, rafttiming.MinTimeout/2)
+				took, protocol.MinRaftTimeout/2)
 		}
 		term := to.Leader().Term
 		l.waitOnAll("n3 is known as the leader", func(h *host) bool {
@@ -237,7 +237,7 @@ func TestRestartedLeaderResumes(t *testing.T) {
 			term = h.State().Term
 			must.Do(t, h.stop())
 			l.start(0)
-			time.Sleep(rafttiming.MinTimeout / 5)
+			time.Sleep(protocol.MinRaftTimeout / 5)
 			return term
 		}
 		before := restart()
@@ -245,7 +245,7 @@ func TestRestartedLeaderResumes(t *testing.T) {
 			h.AppliedIndex() < h.StartupLogPosition().LastCommand {
 			t.Fatalf("%v after the leader's restart, Leader() = %+v with %d of %d entries applied; "+
 				"want itself in term %d with all applied",
-				rafttiming.MinTimeout/5, now, h.AppliedIndex(), h.StartupLogPosition().LastCommand, before+1)
+				protocol.MinRaftTimeout/5, now, h.AppliedIndex(), h.StartupLogPosition().LastCommand, before+1)
 		}
 		must.Do(t, l.hosts[1].Campaign(t.Context()))
 		l.waitOnAll("n2 leads", func(h *host) bool { return h.Leader().ID == l.hosts[1].self.ID })
@@ -260,7 +260,7 @@ func TestRestartedLeaderResumes(t *testing.T) {
 // Raft's own timer does not start an election during the voters' campaign slots, because two
 // candidates in one term may both lose.
 func TestTimeoutIsTheFallback(t *testing.T) {
-	for lease := 50 * time.Millisecond; lease <= rafttiming.MaxTimeout*7/8; lease += 50 * time.Millisecond {
+	for lease := 50 * time.Millisecond; lease <= protocol.MaxRaftTimeout*7/8; lease += 50 * time.Millisecond {
 		turns := lease + (election.MaxVoters-2)*election.CampaignStagger
 		if got := TimeoutForLease(lease); got < turns {
 			t.Errorf("Timeout(%v) = %v, want at least %v, the last voter's campaign slot", lease, got, turns)
@@ -278,7 +278,7 @@ func TestRestartedFollowerLearnsCommitIndex(t *testing.T) {
 			time.Sleep(time.Second)
 			must.Do(t, h.stop())
 			l.partition(2) // a stopped process refuses connections
-			time.Sleep(rafttiming.MinTimeout / 4)
+			time.Sleep(protocol.MinRaftTimeout / 4)
 			began := time.Now()
 			l.start(2)
 			waitUntil(t, "the log is replayed", func() bool {

@@ -18,7 +18,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/protocol/rafttiming"
+	"github.com/quorate/quorate/internal/protocol"
 	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/tests/testutil/ports"
@@ -52,7 +52,7 @@ func runReal(t testing.TB, self fsm.Node, d *DataDir, s StreamLayer, commit time
 		Sink:          &recorder{},
 		Log:           discardLogger(),
 		CommitTimeout: commit,
-		Lease:         rafttiming.MaxTimeout,
+		Lease:         protocol.MaxRaftTimeout,
 	}))(t)
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
@@ -108,7 +108,7 @@ func makeLeader(t *testing.T, n *Node) {
 	t.Helper()
 	var campaigned time.Time
 	eventually.True(t, n.cfg.Self.Name+" leads", 0, func() bool {
-		if !n.Leader().Self && time.Since(campaigned) > 3*rafttiming.MaxTimeout {
+		if !n.Leader().Self && time.Since(campaigned) > 3*protocol.MaxRaftTimeout {
 			if err := n.Campaign(t.Context()); err != nil { // the request has a timeout
 				t.Log(err)
 			}

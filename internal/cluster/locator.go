@@ -13,9 +13,9 @@ import (
 	"github.com/quorate/quorate/election/gossip"
 	"github.com/quorate/quorate/election/raftnode"
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/cluster/readdress"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/slicesx"
+	"github.com/quorate/quorate/internal/votes"
 )
 
 // An instance that is known at two addresses has either moved or been copied. Gossip and the Raft
@@ -112,7 +112,7 @@ func (m *Member) locateInstances(ctx context.Context) {
 	case m.locator.movedSince.IsZero():
 		m.locator.movedSince = time.Now()
 	}
-	electable := len(found.moved) == 1 && len(voters) <= readdress.MaxVotersAllNeeded
+	electable := len(found.moved) == 1 && len(voters) <= votes.MaxVotersAllNeeded
 	if electable && time.Since(m.locator.movedSince) < electionsAfterMove*raftnode.TimeoutForLease(m.cfg.Lease) {
 		found.moved = nil
 	}

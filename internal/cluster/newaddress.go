@@ -10,7 +10,7 @@ import (
 	"github.com/quorate/quorate/election/peerlink"
 	"github.com/quorate/quorate/election/raftnode"
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/cluster/readdress"
+	"github.com/quorate/quorate/internal/votes"
 )
 
 var errAddressNotRecorded = errors.New("the cluster has not recorded this node's new address yet")
@@ -23,7 +23,7 @@ func mayRequestVotes(self fsm.Node, servers []raftnode.Member) bool {
 			recorded = s.Address
 		}
 	}
-	return readdress.MayRequestVotes(self.Address, recorded, len(votersOf(servers)))
+	return votes.MayRequestVotes(self.Address, recorded, len(votersOf(servers)))
 }
 
 func votersOf(servers []raftnode.Member) []raftnode.Member {
@@ -60,7 +60,7 @@ func (m *Member) checkOldAddressVacated(ctx context.Context, node fsm.Node) erro
 	if h, err := m.Client().Hello(ctx, peerlink.Peer{Address: registered.Address}); err == nil {
 		occupant = h.Node
 	}
-	if readdress.MayRecord(registered, occupant) {
+	if votes.MayRecordAddress(registered, occupant) {
 		return nil
 	}
 	m.locator.suspect(instanceClash{registered, node})

@@ -6,13 +6,13 @@ import (
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/protocol/rpclimit"
+	"github.com/quorate/quorate/internal/protocol"
 )
 
 // maxEncodedSize is the maximum size of a cluster configuration, in bytes of JSON. Nodes send it to
 // each other during bootstrap and on every apply. Of the RPC size limit, 8 KiB are reserved for the
 // rest of the request.
-const maxEncodedSize = rpclimit.MaxBodySize - 8<<10
+const maxEncodedSize = protocol.MaxRPCBodySize - 8<<10
 
 // CheckLimits checks the host-independent size limits of the cluster configuration. Parse does not
 // enforce them, so that a node of an existing cluster can start regardless. Errors are returned as

@@ -8,9 +8,9 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/host/carrier"
+	"github.com/quorate/quorate/internal/linktopo"
 	"github.com/quorate/quorate/internal/paths/pathstate"
 	"github.com/quorate/quorate/internal/util/slicesx"
-	"github.com/quorate/quorate/internal/vip/linktopo"
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 

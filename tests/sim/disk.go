@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/agent/core"
-	"github.com/quorate/quorate/internal/protocol/rafttiming"
+	"github.com/quorate/quorate/internal/protocol"
 	"github.com/quorate/quorate/tests/sim/raftmodel"
 )
 
@@ -48,7 +48,7 @@ func (h *host) stallWrite(d *hungDisk) {
 		return
 	}
 	d.stalled = true
-	h.afterIfAlive(rafttiming.DiskStall, func() {
+	h.afterIfAlive(protocol.DiskStall, func() {
 		if h.hungDisk == d {
 			h.post(core.DiskHealthChanged{Err: errDisk})
 		}

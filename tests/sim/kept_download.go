@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quorate/quorate/internal/vip/vipalias"
+	"github.com/quorate/quorate/internal/protocol"
 )
 
 // A keptDownload is a TCP connection on which a host sends from a VIP without pause, before and
@@ -47,7 +47,7 @@ func (d *keptDownload) sendSegment() *host {
 		return nil // the fence encapsulates nothing until the VIP's closed entry is deleted
 	}
 	// The aliased packet leaves without a lease. Whoever receives it sees only its source address.
-	source := vipalias.Of(Addresses[a].Addr())
+	source := protocol.RelayAlias(Addresses[a].Addr())
 	if slices.Contains(zonedAddrs[:], source) {
 		p.w.checkClaim(p.host, source, "sends a relayed packet from")
 	}

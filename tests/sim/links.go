@@ -7,7 +7,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/quorate/quorate/internal/vip/linktopo"
+	"github.com/quorate/quorate/internal/linktopo"
 )
 
 // An extraLink is an interface that a story has added to a host.

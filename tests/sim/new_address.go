@@ -5,7 +5,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
-	"github.com/quorate/quorate/internal/cluster/readdress"
+	"github.com/quorate/quorate/internal/votes"
 )
 
 // recordedAddress returns the address of h in the Raft configuration. The simulated configuration
@@ -22,7 +22,7 @@ func (w *World) recordedAddress(h *host) netip.AddrPort {
 // mayDialRaft reports whether from is allowed to open Raft connections, and has the address of to.
 func (w *World) mayDialRaft(from, to *host) bool {
 	voters := w.raft.Configuration(from.i).Voters.Len()
-	allowed := readdress.MayRequestVotes(from.node.Address, w.recordedAddress(from), voters)
+	allowed := votes.MayRequestVotes(from.node.Address, w.recordedAddress(from), voters)
 	return allowed && w.recordedAddress(to) == to.node.Address
 }
 
@@ -45,7 +45,7 @@ func storyRegister(s *Story, a storyArgs) {
 			occupant = h.node
 		}
 	}
-	if readdress.MayRecord(registered, occupant) {
+	if votes.MayRecordAddress(registered, occupant) {
 		l.post(core.JoinRequested{Node: node})
 	}
 }

@@ -5,7 +5,7 @@ import (
 
 	"github.com/cilium/ebpf"
 
-	"github.com/quorate/quorate/internal/vip/vipalias"
+	"github.com/quorate/quorate/internal/protocol"
 )
 
 // An aliasEntry mirrors struct alias_entry in relay.bpf.h.
@@ -20,7 +20,7 @@ type aliasEntry struct {
 // aliasMapping returns the key and value of vip's entry in the aliases map. The previous owner
 // translates the VIP to its alias, and the current owner translates it back.
 func aliasMapping(vip addrKey, isPreviousOwner bool) (from, to addrKey) {
-	alias := vipalias.Of(netip.AddrFrom16(vip).Unmap()).As16()
+	alias := protocol.RelayAlias(netip.AddrFrom16(vip).Unmap()).As16()
 	if isPreviousOwner {
 		return vip, alias
 	}

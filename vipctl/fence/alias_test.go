@@ -5,8 +5,8 @@ import (
 	"net/netip"
 	"testing"
 
+	"github.com/quorate/quorate/internal/protocol"
 	"github.com/quorate/quorate/internal/util/checksum"
-	"github.com/quorate/quorate/internal/vip/vipalias"
 )
 
 // TestAlias checks that an alias cannot be taken for the VIP and leaves all checksums valid.
@@ -18,10 +18,10 @@ func TestAlias(t *testing.T) {
 		raw := make([]byte, 4+i%2*12)
 		_, _ = random.Read(raw) // never fails
 		vip, _ := netip.AddrFromSlice(raw)
-		alias := vipalias.Of(vip)
+		alias := protocol.RelayAlias(vip)
 		reserved := reserved4.Contains(alias) || reserved6.Contains(alias)
 		if !reserved || alias.Is4() != vip.Is4() || addrKey(alias.As16()).isMAC() {
-			t.Fatalf("vipalias.Of(%s) = %s, want an address of the same family in %s or %s that is not a MAC key",
+			t.Fatalf("protocol.RelayAlias(%s) = %s, want an address of the same family in %s or %s that is not a MAC key",
 				vip, alias, reserved4, reserved6)
 		}
 		want := checksum.Sum(0).Add(raw).Checksum()
@@ -34,8 +34,8 @@ func TestAlias(t *testing.T) {
 // TestAliasIsStable fails if the wire format changes.
 func TestAliasIsStable(t *testing.T) {
 	for vip, want := range map[netip.Addr]string{vip4: "242.62.208.137", vip6: "100::71c4:7544:9fe2:a7cd"} {
-		if got := vipalias.Of(vip).String(); got != want {
-			t.Errorf("vipalias.Of(%s) = %s, want %s", vip, got, want)
+		if got := protocol.RelayAlias(vip).String(); got != want {
+			t.Errorf("protocol.RelayAlias(%s) = %s, want %s", vip, got, want)
 		}
 	}
 }

@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/quorate/quorate/internal/vip/vipalias"
+	"github.com/quorate/quorate/internal/protocol"
 	"github.com/quorate/quorate/vipctl"
 	"github.com/quorate/quorate/vipctl/internal/netfilter"
 )
@@ -40,7 +40,7 @@ func newGenerator(r *rand.Rand) *generator {
 	g.vip = netip.MustParseAddr(pick(g, vips...))
 	g.otherVIP = g.vip.Next()
 	g.client = g.otherVIP.Next()
-	g.alias = vipalias.Of(g.vip)
+	g.alias = protocol.RelayAlias(g.vip)
 	g.relaying = g.chance(60)
 	g.previousOwner = g.chance(40)
 	return g

@@ -9,7 +9,7 @@ import (
 	"github.com/cilium/ebpf"
 	"github.com/vishvananda/netlink"
 
-	"github.com/quorate/quorate/internal/vip/linktopo"
+	"github.com/quorate/quorate/internal/linktopo"
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 

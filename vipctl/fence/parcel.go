@@ -5,7 +5,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/quorate/quorate/internal/vip/vipalias"
+	"github.com/quorate/quorate/internal/protocol"
 	"github.com/quorate/quorate/vipctl"
 	"github.com/quorate/quorate/vipctl/internal/tcpsegment"
 )
@@ -55,7 +55,7 @@ func (f *Fence) RelayKeepaliveFrames(vip netip.Addr, mac net.HardwareAddr) ([][]
 		return nil, err
 	}
 	probe := tcpsegment.Header{
-		From:  netip.AddrPortFrom(vipalias.Of(vip), 0),
+		From:  netip.AddrPortFrom(protocol.RelayAlias(vip), 0),
 		To:    netip.AddrPortFrom(vip, 0),
 		Flags: tcpsegment.RST,
 	}

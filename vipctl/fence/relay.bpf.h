@@ -10,7 +10,7 @@
 //   - A "parcel" is the original frame with the EtherType ETHER_TYPE_PARCEL. Every version
 //     understands parcels, but NICs and hypervisors cannot segment or checksum them.
 //   - An "aliased" packet has the VIP's alias as its source: a reserved address with the same
-//     Internet checksum as the VIP (see package vipalias). It remains an ordinary TCP packet, so
+//     Internet checksum as the VIP (see protocol.RelayAlias). It remains an ordinary TCP packet, so
 //     all offloads work. The previous owner uses it while the owner acknowledges its probes.
 //
 // The owner restores the packets and sends them on, but only before its own deadline. All traffic

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorate/quorate/internal/vip/vipalias"
+	"github.com/quorate/quorate/internal/protocol"
 	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/tests/testutil/nstest"
 	"github.com/quorate/quorate/vipctl"
@@ -285,7 +285,7 @@ func testRelayedConnections(t *testing.T, kind AttachMode, tt relayCase) {
 	for _, c := range conns {
 		checkReply(t, c, previousReply)
 	}
-	aliased := nstest.WaitForFrame(t, sinceProbe, timeoutFor(wantAliases), sentFrom(vipalias.Of(vip4)))
+	aliased := nstest.WaitForFrame(t, sinceProbe, timeoutFor(wantAliases), sentFrom(protocol.RelayAlias(vip4)))
 	if aliased != wantAliases {
 		t.Errorf("the previous owner sends aliased packets = %t, want %t", aliased, wantAliases)
 	}

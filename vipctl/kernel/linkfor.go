@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/quorate/quorate/internal/vip/subnets"
+	"github.com/quorate/quorate/internal/util/netipx"
 )
 
 // An InterfaceSubnet is an IP network on the interface with the given index.
@@ -61,7 +61,7 @@ func (s *Snapshot) LinkFor(addr netip.Addr, current string) (string, error) {
 		}
 	}
 	var names, networks []string
-	for _, index := range subnets.LongestMatch(s.hostAddrsByLink, addr) {
+	for _, index := range netipx.LongestMatch(s.hostAddrsByLink, addr) {
 		if l, ok := links[index]; ok {
 			names = append(names, l.Name)
 		}
@@ -92,7 +92,7 @@ func (s *Snapshot) LinkFor(addr netip.Addr, current string) (string, error) {
 // contains addr. The caller must hold k.configMu.
 func (s *Snapshot) hasHostNetwork(index int, addr netip.Addr) bool {
 	return slices.ContainsFunc(s.hostAddrs(), func(a address) bool {
-		return a.index == index && subnets.Covers(a.prefix, addr)
+		return a.index == index && netipx.SubnetCovers(a.prefix, addr)
 	})
 }
 

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/vip/subnets"
+	"github.com/quorate/quorate/internal/util/netipx"
 	"github.com/quorate/quorate/vipctl"
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
@@ -185,7 +185,7 @@ func (s *Snapshot) routeLinkIndex(r fsm.Route, addrs []vipctl.Address) (int, err
 	if r.Interface != "" {
 		return s.k.linkIndex(r.Interface)
 	}
-	switch indices := subnets.LongestMatch(s.hostAddrsByLink, r.Via); len(indices) {
+	switch indices := netipx.LongestMatch(s.hostAddrsByLink, r.Via); len(indices) {
 	case 1:
 		return indices[0], nil
 	case 0:

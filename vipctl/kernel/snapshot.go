@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/vip/subnets"
+	"github.com/quorate/quorate/internal/util/netipx"
 	"github.com/quorate/quorate/vipctl"
 )
 
@@ -138,7 +138,7 @@ func (s *Snapshot) needsNoPrefixRoute(a vipctl.Address, d *linkState) bool {
 // anyNetworkContains reports whether a lies in one of the networks. An entry for a's own IP address
 // does not count.
 func anyNetworkContains(networks []address, a vipctl.Address) bool {
-	return slices.ContainsFunc(networks, func(n address) bool { return subnets.Covers(n.prefix, a.Prefix.Addr()) })
+	return slices.ContainsFunc(networks, func(n address) bool { return netipx.SubnetCovers(n.prefix, a.Prefix.Addr()) })
 }
 
 // matchesSpec reports whether have, an existing address, has the settings that a requires, apart

@@ -7,8 +7,8 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/quorate/quorate/internal/vip/linktopo"
-	"github.com/quorate/quorate/internal/vip/subnets"
+	"github.com/quorate/quorate/internal/linktopo"
+	"github.com/quorate/quorate/internal/util/netipx"
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
@@ -36,7 +36,7 @@ func (k *Kernel) Uplinks(vips []netip.Addr, names []string) ([]Uplink, error) {
 	lan := map[int]bool{}
 	k.configMu.Lock()
 	for _, addr := range vips {
-		for _, index := range subnets.LongestMatch(s.hostAddrsByLink, addr) {
+		for _, index := range netipx.LongestMatch(s.hostAddrsByLink, addr) {
 			lan[index] = true
 		}
 	}

@@ -5,7 +5,7 @@ import (
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/internal/cli/timing"
-	"github.com/quorate/quorate/internal/protocol/rafttiming"
+	"github.com/quorate/quorate/internal/protocol"
 	"github.com/quorate/quorate/internal/termui"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/slicesx"
@@ -18,8 +18,8 @@ func WriteTiming(p *termui.Page, r *timing.Report) {
 	p.Line("This assumes a failed election round and a slow disk. A typical failover takes about one lease.")
 	p.Line("If several faults coincide, a failover can take %s: add three leases for an owner that cannot receive, "+
 		"%s for a hung disk, three times raft-election, and not-open or %s, whichever is longer.",
-		humanize.PreciseDuration(r.CompoundFailoverMS), humanize.PreciseDuration(election.Millis(rafttiming.DiskStall)),
-		humanize.PreciseDuration(election.Millis(rafttiming.UnreachedTimeout)))
+		humanize.PreciseDuration(r.CompoundFailoverMS), humanize.PreciseDuration(election.Millis(protocol.DiskStall)),
+		humanize.PreciseDuration(election.Millis(protocol.UnreachedTimeout)))
 	if len(r.BeforeActive) > 0 {
 		p.Line("Groups with a before_active hook (%s) are also down while their service stops and starts.",
 			humanize.JoinTruncated(r.BeforeActive))

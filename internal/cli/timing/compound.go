@@ -6,7 +6,7 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/election/raftnode"
 	"github.com/quorate/quorate/internal/config"
-	"github.com/quorate/quorate/internal/protocol/rafttiming"
+	"github.com/quorate/quorate/internal/protocol"
 )
 
 // CompoundFailover returns the worst-case failover time if several faults coincide, for example
@@ -18,6 +18,6 @@ func CompoundFailover(lease, grace time.Duration) time.Duration {
 	// Raft's own timers elect a leader if every campaign is lost.
 	fallbackElection := 3 * raftnode.TimeoutForLease(lease)
 	// The first successor may have a fault that is not known yet, or only another leader may reach it.
-	failedTakeover := max(election.TakeoverTimeoutLeases*lease, rafttiming.UnreachedTimeout)
-	return detection + rafttiming.DiskStall + fallbackElection + failedTakeover + config.WorstFailover(lease, grace)
+	failedTakeover := max(election.TakeoverTimeoutLeases*lease, protocol.UnreachedTimeout)
+	return detection + protocol.DiskStall + fallbackElection + failedTakeover + config.WorstFailover(lease, grace)
 }

@@ -3,9 +3,9 @@ package diagnose
 import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/cluster/votes"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/slicesx"
+	"github.com/quorate/quorate/internal/votes"
 )
 
 // A VoteView applies the rule by which the leader changes the voters to the members of one status.

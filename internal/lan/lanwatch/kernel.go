@@ -9,7 +9,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/quorate/quorate/internal/vip/linktopo"
+	"github.com/quorate/quorate/internal/linktopo"
 	"github.com/quorate/quorate/vipctl"
 	"github.com/quorate/quorate/vipctl/hello"
 	"github.com/quorate/quorate/vipctl/kernel"

@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/protocol/rafttiming"
+	"github.com/quorate/quorate/internal/protocol"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -207,7 +207,7 @@ func TestVotes(t *testing.T) {
 	if !requestVote(2, 8, upToDate, true) {
 		t.Error("RequestVote for a leadership transfer was denied during contact with the leader, want it granted")
 	}
-	now = now.Add(rafttiming.LeaderContactWindow)
+	now = now.Add(protocol.LeaderContactWindow)
 	if !requestVote(1, 9, upToDate, false) {
 		t.Error("RequestVote was denied after LeaderContactWindow without contact, want it granted")
 	}

@@ -6,7 +6,7 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
-	"github.com/quorate/quorate/internal/protocol/rafttiming"
+	"github.com/quorate/quorate/internal/protocol"
 	"github.com/quorate/quorate/internal/util/mapsx"
 )
 
@@ -21,7 +21,7 @@ import (
 
 // leaderSearchDelay is how long a voter must have followed a leader that this node does not know. It
 // exceeds the time in which a leader connects to a node that it can reach.
-const leaderSearchDelay = rafttiming.LeaderContactWindow
+const leaderSearchDelay = protocol.LeaderContactWindow
 
 // A leaderSearch finds a leader for a node that has a log but no cluster state.
 type leaderSearch struct {

@@ -6,8 +6,8 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
-	"github.com/quorate/quorate/internal/cluster/votes"
 	"github.com/quorate/quorate/internal/util/slicesx"
+	"github.com/quorate/quorate/internal/votes"
 )
 
 // SetVotePriority validates a member's new vote priority and returns the command for it.

@@ -1,8 +1,9 @@
-// Package votes decides which nodes of a cluster vote. The leader makes the changes, and the status
-// of every node uses the same rule to tell whether one is pending.
+// Package votes decides which nodes of a cluster vote, and when a node at a new address may take
+// part in Raft.
 //
-// The rule affects only availability. Safety rests on the leader making one change at a time, with
-// a pause between them (lease.md, V6).
+// Cluster.Next chooses the voters. The leader makes the changes, and the status of every node uses
+// the same rule to tell whether one is pending. That rule affects only availability. Safety rests
+// on the leader making one change at a time, with a pause between them (lease.md, V6).
 package votes
 
 import (

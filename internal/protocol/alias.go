@@ -1,6 +1,4 @@
-// Package vipalias computes the aliases with which the previous owner of a VIP sends the packets of
-// its kept connections. See vipctl/fence/relay.bpf.h for the protocol.
-package vipalias
+package protocol
 
 import (
 	"crypto/sha256"
@@ -8,8 +6,9 @@ import (
 	"net/netip"
 )
 
-// Of returns the source address that replaces vip in the packets that its previous owner sends
-// to its current owner. Both hosts compute it, so it is part of the wire format.
+// RelayAlias returns the source address that replaces vip in the packets that its previous owner
+// sends to its current owner. Both hosts compute the alias, so it is part of the wire format. See
+// vipctl/fence/relay.bpf.h for the protocol.
 //
 // An alias is in 240.0.0.0/4 (RFC 1112) or 100::/64 (RFC 6666), so a host that receives such a
 // packet by mistake does not take it for a packet from the VIP. Its last 16 bits give it the same
@@ -17,7 +16,7 @@ import (
 // computes them.
 //
 //quorate:rule relay-from-alias-address
-func Of(vip netip.Addr) netip.Addr {
+func RelayAlias(vip netip.Addr) netip.Addr {
 	original := vip.AsSlice()
 	hash := sha256.Sum256(original)
 	alias := make([]byte, len(original))

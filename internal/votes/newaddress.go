@@ -1,14 +1,14 @@
-// Package readdress decides what a node may do after it has started at a new address.
-//
-// Such a node may be a copy of a host that is still running. The node therefore takes part in Raft
-// only after a leader, elected by the other voters, has recorded the address.
-package readdress
+package votes
 
 import (
 	"net/netip"
 
 	"github.com/quorate/quorate/fsm"
 )
+
+// A node that has started at a new address may be a copy of a host that is still running. The node
+// therefore takes part in Raft only after a leader, elected by the other voters, has recorded the
+// address.
 
 // MaxVotersAllNeeded is the largest number of voters at which a majority needs every one of them.
 const MaxVotersAllNeeded = 2
@@ -27,10 +27,10 @@ func MayRequestVotes(own, recorded netip.AddrPort, voters int) bool {
 	return !moved || voters <= MaxVotersAllNeeded
 }
 
-// MayRecord reports whether the leader may record a new address for the node registered. The
-// occupant is the node that replied at the registered address, or the zero value if none did.
+// MayRecordAddress reports whether the leader may record a new address for the node registered.
+// The occupant is the node that replied at the registered address, or the zero value if none did.
 //
 //quorate:rule copy-never-displaces-original
-func MayRecord(registered, occupant fsm.Node) bool {
+func MayRecordAddress(registered, occupant fsm.Node) bool {
 	return occupant.ID != registered.ID || occupant.Address != registered.Address
 }

@@ -1,6 +1,4 @@
-// Package subnets selects the interface for a VIP whose configuration names none. The daemon and
-// `quorate check` both use it, so that they select the same interface.
-package subnets
+package netipx
 
 import (
 	"iter"
@@ -8,18 +6,22 @@ import (
 	"slices"
 )
 
-// Covers reports whether addr is in the subnet of own, which is one of the host's addresses with
-// its prefix length. It returns false if own is addr itself, because then the subnet is on the
+// SubnetCovers reports whether addr is in the subnet of own, which is one of the host's addresses
+// with its prefix length. It returns false if own is addr itself, because then the subnet is on the
 // interface only as a result of adding addr.
-func Covers(own netip.Prefix, addr netip.Addr) bool { return own.Addr() != addr && own.Contains(addr) }
+func SubnetCovers(own netip.Prefix, addr netip.Addr) bool {
+	return own.Addr() != addr && own.Contains(addr)
+}
 
 // LongestMatch returns the interfaces with the most specific subnet that covers addr. The result
 // may be empty, or ambiguous if it has several elements. own yields the host's addresses with their
 // interfaces, and must exclude the loopback interface, which leads to no other host.
+//
+// The daemon and `quorate check` both choose the default interface of a VIP with this function.
 func LongestMatch[Device comparable](own iter.Seq2[Device, netip.Prefix], addr netip.Addr) (devices []Device) {
 	bits := -1
 	for device, p := range own {
-		if !Covers(p, addr) || p.Bits() < bits {
+		if !SubnetCovers(p, addr) || p.Bits() < bits {
 			continue
 		}
 		if p.Bits() > bits {

@@ -1,19 +1,19 @@
-// Package rafttiming defines the Raft timeouts on which cluster nodes and the shared witness must
-// agree. Values that depend on each other are derived here, so that they cannot drift apart.
-package rafttiming
+package protocol
 
 import "time"
 
+// The Raft timeouts. Values that depend on each other are derived here, so that they cannot drift
+// apart.
 const (
-	// MinTimeout and MaxTimeout bound the heartbeat and election timeout of hashicorp/raft, which
-	// grows with the lease. Three slow fsyncs fit into MinTimeout.
-	MinTimeout = 500 * time.Millisecond
-	MaxTimeout = 4 * MinTimeout
+	// MinRaftTimeout and MaxRaftTimeout bound the heartbeat and election timeout of hashicorp/raft,
+	// which grows with the lease. Three slow fsyncs fit into MinRaftTimeout.
+	MinRaftTimeout = 500 * time.Millisecond
+	MaxRaftTimeout = 4 * MinRaftTimeout
 
 	// MaxHeartbeatInterval is the longest pause between two heartbeats: hashicorp/raft sends one
-	// every tenth to fifth of its timeout. The pause must stay below MinTimeout, because the nodes
-	// of a cluster can have different leases.
-	MaxHeartbeatInterval = MaxTimeout / 5
+	// every tenth to fifth of its timeout. The pause must stay below MinRaftTimeout, because the
+	// nodes of a cluster can have different leases.
+	MaxHeartbeatInterval = MaxRaftTimeout / 5
 
 	// LegacyHeartbeatInterval is the longest pause between two Raft messages from a leader of
 	// releases add7414 to 004fe3d9. Those leaders withhold heartbeats while lease renewals arrive.
