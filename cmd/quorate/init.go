@@ -25,7 +25,7 @@ import (
 	"github.com/quorate/quorate/internal/initsys"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/termui"
-	"github.com/quorate/quorate/internal/token/jointoken"
+	"github.com/quorate/quorate/internal/token"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
@@ -237,7 +237,7 @@ func (o *initOptions) joinCluster(cmd *cobra.Command) error {
 			return err
 		}
 	}
-	token, err := jointoken.Parse(text)
+	tok, err := token.ParseJoin(text)
 	if err != nil {
 		return err
 	}
@@ -246,7 +246,7 @@ func (o *initOptions) joinCluster(cmd *cobra.Command) error {
 		return err
 	}
 	var files setup.Files
-	err = setup.Join(cmd.Context(), token, req, func(got setup.Files) error {
+	err = setup.Join(cmd.Context(), tok, req, func(got setup.Files) error {
 		files = got
 		return got.Write(o.file)
 	})
@@ -291,18 +291,18 @@ func (o *initOptions) issueJoinToken(cmd *cobra.Command, cfg *config.Config) err
 	case len(missing) == 0:
 		return fmt.Errorf("all nodes listed in %s have already joined: add the new node to peers: first", o.file)
 	}
-	token, err := setup.IssueJoinToken(o.file, cfg, o.tokenTTL)
+	tok, err := setup.IssueJoinToken(o.file, cfg, o.tokenTTL)
 	if err != nil {
 		return err
 	}
 	hosts := slicesx.Map(missing, func(peer netip.AddrPort) string { return peer.Addr().String() })
-	arg := token.String()
+	arg := tok.String()
 	if strings.Contains(arg, "[") { // some shells treat the brackets of an IPv6 address as a glob
 		arg = "'" + arg + "'"
 	}
 	return printf(cmd, "\nNow run this on %s before %s. Keep the join token secret: it gives access to the cluster "+
 		"key.\n\n  quorate init --join %s\n\n",
-		strings.Join(hosts, " and "), token.Expires.Format("15:04"), arg)
+		strings.Join(hosts, " and "), tok.Expires.Format("15:04"), arg)
 }
 
 func readJoinToken(cmd *cobra.Command) (string, error) {
@@ -323,11 +323,11 @@ func newServeJoinTokenCommand() *cobra.Command {
 		Short:   "Serve a join token (started by `quorate init`)",
 		Example: "  quorate serve-invitation /etc/quorate/quorate.yaml",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			token, err := readJoinToken(cmd)
+			tok, err := readJoinToken(cmd)
 			if err != nil {
 				return err
 			}
-			return setup.ServeJoinToken(cmd.Context(), args[0], token, queryClusterInfo)
+			return setup.ServeJoinToken(cmd.Context(), args[0], tok, queryClusterInfo)
 		},
 	}
 }

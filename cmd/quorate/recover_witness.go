@@ -14,7 +14,7 @@ import (
 	"github.com/quorate/quorate/election/raftnode"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
-	"github.com/quorate/quorate/internal/token/witnesstoken"
+	"github.com/quorate/quorate/internal/token"
 	"github.com/quorate/quorate/internal/witness"
 )
 
@@ -23,7 +23,7 @@ const lostWitnessTopic = "docs/disaster-recovery.md#recover-while-the-shared-wit
 // A sharedWitness is the shared witness as recover finds it. Its token is zero if none is
 // configured.
 type sharedWitness struct {
-	token       witnesstoken.Token
+	token       token.Witness
 	unreachable bool // it accepted no connection
 }
 
@@ -38,10 +38,10 @@ func locateSharedWitness(ctx context.Context, cfg *config.Config, others []fsm.N
 		if n.Role != fsm.Witness || n.Address == cfg.Witness.Addr {
 			continue
 		}
-		token := cfg.Witness
-		token.Addr = n.Address
-		if _, err := witness.MeasureRTT(ctx, recoveryNetwork(cfg), token); err == nil {
-			return sharedWitness{token: token}
+		tok := cfg.Witness
+		tok.Addr = n.Address
+		if _, err := witness.MeasureRTT(ctx, recoveryNetwork(cfg), tok); err == nil {
+			return sharedWitness{token: tok}
 		}
 	}
 	// Any other error recurs in abandonAtWitness, and stops the recovery there.
@@ -69,32 +69,32 @@ func (w sharedWitness) planText() string {
 func abandonAtWitness(
 	cmd *cobra.Command, cfg *config.Config, shared sharedWitness, dir *raftnode.DataDir, st *fsm.State,
 ) error {
-	token := shared.token
+	tok := shared.token
 	req := witness.RecoveryRequest{Cluster: st.Cluster, LeaseWait: recoveryWait(st)}
 	// Either source of keys is enough, and the witness rejects a request with neither. The pod of
 	// deploy/kubernetes/recover.sh has no key file.
 	if keys, err := peerlink.LoadKeys(cfg.KeyFile); err == nil {
-		req.Keys = string(keys.ForWitness(token.ID()).Text())
+		req.Keys = string(keys.ForWitness(tok.ID()).Text())
 	}
 	if position, err := dir.WitnessPosition(); err == nil {
 		req.PreviousKeys = position.Keys
 	}
 	// Output errors are ignored here, because they must not stop a recovery halfway.
-	forgotten, err := witness.Abandon(cmd.Context(), recoveryNetwork(cfg), token, req, func(d time.Duration) {
+	forgotten, err := witness.Abandon(cmd.Context(), recoveryNetwork(cfg), tok, req, func(d time.Duration) {
 		_ = printf(cmd, "waiting another %s, until the shared witness can confirm that no node is running\n",
 			d.Truncate(time.Second)+time.Second)
 	})
 	switch {
 	case err != nil:
-		return explainWitnessError(err, token.Addr, st)
+		return explainWitnessError(err, tok.Addr, st)
 	case forgotten:
-		_ = printf(cmd, "the shared witness at %s has forgotten the old cluster\n", token.Addr)
+		_ = printf(cmd, "the shared witness at %s has forgotten the old cluster\n", tok.Addr)
 	case !shared.unreachable: // the plan had no warning
 		return fmt.Errorf("nothing was changed: the shared witness at %s has become unreachable; restore the "+
-			"connection to it, and run this command again", token.Addr)
+			"connection to it, and run this command again", tok.Addr)
 	default:
 		_ = printf(cmd, "WARNING: the shared witness at %s was not reached and still has its vote in the old cluster "+
-			"%s; to remove that vote, see %s\n", token.Addr, st.Cluster.Short(), lostWitnessTopic)
+			"%s; to remove that vote, see %s\n", tok.Addr, st.Cluster.Short(), lostWitnessTopic)
 	}
 	return nil
 }

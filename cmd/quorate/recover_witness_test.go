@@ -11,13 +11,13 @@ import (
 	"testing"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/token/witnesstoken"
+	"github.com/quorate/quorate/internal/token"
 	"github.com/quorate/quorate/internal/witness"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 // fakeWitness starts a shared witness that gives the same reply to every request.
-func fakeWitness(t *testing.T, reply witness.RegisterResponse) witnesstoken.Token {
+func fakeWitness(t *testing.T, reply witness.RegisterResponse) token.Witness {
 	t.Helper()
 	key := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
 	l := must.Get(net.Listen("tcp", "127.0.0.1:0"))(t)
@@ -38,7 +38,7 @@ func fakeWitness(t *testing.T, reply witness.RegisterResponse) witnesstoken.Toke
 		}
 	})
 	addr := netip.MustParseAddrPort(l.Addr().String())
-	return witnesstoken.New(addr, key.Public().(ed25519.PublicKey), witnesstoken.NewTicket())
+	return token.NewWitness(addr, key.Public().(ed25519.PublicKey), token.NewTicket())
 }
 
 func TestRecoverWithSharedWitness(t *testing.T) {
@@ -64,16 +64,16 @@ func TestRecoverWithSharedWitness(t *testing.T) {
 		{name: "witness node", unconfigured: true, wantCode: exitFailed, want: "so node witness is not lost"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			token := fakeWitness(t, tt.reply)
+			tok := fakeWitness(t, tt.reply)
 			if tt.down {
-				token.Addr = refusingAddress(t)
+				tok.Addr = refusingAddress(t)
 			}
-			file, _ := lostNode(t, n2, fsm.Node{ID: fsm.InstanceID{3}, Name: "witness", Address: token.Addr, Role: fsm.Witness})
+			file, _ := lostNode(t, n2, fsm.Node{ID: fsm.InstanceID{3}, Name: "witness", Address: tok.Addr, Role: fsm.Witness})
 			if tt.newToken {
-				token.Addr = refusingAddress(t)
+				tok.Addr = refusingAddress(t)
 			}
 			if !tt.unconfigured {
-				text := fmt.Appendf(must.Get(os.ReadFile(file))(t), "witness: %s\n", token)
+				text := fmt.Appendf(must.Get(os.ReadFile(file))(t), "witness: %s\n", tok)
 				must.Do(t, os.WriteFile(file, text, 0o600))
 			}
 
@@ -95,14 +95,14 @@ func TestRecoverWithSharedWitness(t *testing.T) {
 func TestRecoverWarnsOfUnreachableWitness(t *testing.T) {
 	const warning = "may still hold the VIPs"
 	for _, down := range []bool{false, true} {
-		token := fakeWitness(t, witness.RegisterResponse{Recovery: &witness.RecoveryResponse{}})
+		tok := fakeWitness(t, witness.RegisterResponse{Recovery: &witness.RecoveryResponse{}})
 		if down {
-			token.Addr = refusingAddress(t)
+			tok.Addr = refusingAddress(t)
 		}
 		file, _ := lostNode(t,
 			fsm.Node{ID: fsm.InstanceID{2}, Name: "n2", Address: refusingAddress(t), Role: fsm.Member},
-			fsm.Node{ID: fsm.InstanceID{3}, Name: "witness", Address: token.Addr, Role: fsm.Witness})
-		text := fmt.Appendf(must.Get(os.ReadFile(file))(t), "witness: %s\n", token)
+			fsm.Node{ID: fsm.InstanceID{3}, Name: "witness", Address: tok.Addr, Role: fsm.Witness})
+		text := fmt.Appendf(must.Get(os.ReadFile(file))(t), "witness: %s\n", tok)
 		must.Do(t, os.WriteFile(file, text, 0o600))
 
 		_, preview, _ := quorate(t, "recover", "--config", file)

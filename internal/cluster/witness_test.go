@@ -14,7 +14,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/nodestatus"
-	"github.com/quorate/quorate/internal/token/witnesstoken"
+	"github.com/quorate/quorate/internal/token"
 	"github.com/quorate/quorate/internal/witness"
 )
 
@@ -74,20 +74,20 @@ func TestWitnessIsAhead(t *testing.T) {
 // TestWitnessLimitsFormatVersion checks that a new cluster does not adopt a format version that its
 // older witness lacks, since the witness could then never join.
 func TestWitnessLimitsFormatVersion(t *testing.T) {
-	token := witnesstoken.Token{Addr: netip.MustParseAddrPort("10.0.0.9:7950")}
+	tok := token.Witness{Addr: netip.MustParseAddrPort("10.0.0.9:7950")}
 	errSilent := errors.New("silent")
 	known := witness.RegisterResponse{Instance: fsm.InstanceID{1}, Level: fsm.Level - 1}
 	for what, tt := range map[string]struct {
-		token witnesstoken.Token
+		token token.Witness
 		info  witness.RegisterResponse
 		err   error
 		want  uint8
 	}{
 		"no witness":                     {want: fsm.Level},
-		"not registered yet":             {token: token},
-		"unreachable":                    {token: token, err: errSilent, want: fsm.Level},
-		"older witness":                  {token: token, info: known, want: fsm.Level - 1},
-		"older witness, now unreachable": {token: token, info: known, err: errSilent, want: fsm.Level - 1},
+		"not registered yet":             {token: tok},
+		"unreachable":                    {token: tok, err: errSilent, want: fsm.Level},
+		"older witness":                  {token: tok, info: known, want: fsm.Level - 1},
+		"older witness, now unreachable": {token: tok, info: known, err: errSilent, want: fsm.Level - 1},
 	} {
 		w := witnessClient{Member: &Member{cfg: &config.Config{Witness: tt.token}}, info: tt.info, registerErr: tt.err}
 		if got := w.maxFormatVersion(); got != tt.want {
@@ -150,7 +150,7 @@ func TestWitnessHasProblem(t *testing.T) {
 	at := netip.MustParseAddrPort("198.51.100.7:7950")
 	for _, problem := range []string{"", "its disk is nearly full"} {
 		w := witnessClient{
-			Member: &Member{cfg: &config.Config{Witness: witnesstoken.Token{Addr: at}}},
+			Member: &Member{cfg: &config.Config{Witness: token.Witness{Addr: at}}},
 			info:   witness.RegisterResponse{Instance: fsm.InstanceID{1}, Problem: problem},
 		}
 		s := nodestatus.Status{ClusterID: "01"}
@@ -166,7 +166,7 @@ func TestWitnessHasProblem(t *testing.T) {
 // TestIsSharedWitness checks that the shared witness is recognized by its address, even before any
 // contact with it.
 func TestIsSharedWitness(t *testing.T) {
-	m := &Member{cfg: &config.Config{Witness: witnesstoken.Token{Addr: netip.MustParseAddrPort("198.51.100.7:7950")}}}
+	m := &Member{cfg: &config.Config{Witness: token.Witness{Addr: netip.MustParseAddrPort("198.51.100.7:7950")}}}
 	m.witness.Member = m
 	if !m.IsSharedWitness("198.51.100.7:7950") || m.IsSharedWitness("10.0.0.1:7950") {
 		t.Errorf("IsSharedWitness() = %v for the witness and %v for a member, want true and false",

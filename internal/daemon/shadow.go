@@ -15,7 +15,7 @@ import (
 	"github.com/quorate/quorate/internal/daemon/shadow/observer"
 	"github.com/quorate/quorate/internal/host"
 	"github.com/quorate/quorate/internal/nodestatus"
-	"github.com/quorate/quorate/internal/token/witnesstoken"
+	"github.com/quorate/quorate/internal/token"
 	"github.com/quorate/quorate/vipctl/kernel"
 )
 
@@ -65,7 +65,7 @@ func ShadowConfig(base *config.Config) *config.Config {
 	c.DataDir = filepath.Join(c.DataDir, "shadow")
 	// Use no shared witness: it would keep the registration of this temporary, observe-only cluster
 	// after the cluster is gone.
-	c.Witness = witnesstoken.Token{}
+	c.Witness = token.Witness{}
 	return &c
 }
 

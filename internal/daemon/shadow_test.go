@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/quorate/quorate/internal/config"
-	"github.com/quorate/quorate/internal/token/witnesstoken"
+	"github.com/quorate/quorate/internal/token"
 )
 
 // The name and resources of a shadow node must not collide with those of the real node.
@@ -20,8 +20,8 @@ func TestShadowConfig(t *testing.T) {
 		FIFO:     "/run/fifo",
 		Election: config.ElectRaft,
 		Node:     "n1",
-		Witness: witnesstoken.New(netip.MustParseAddrPort("198.51.100.7:7950"), make(ed25519.PublicKey, 32),
-			witnesstoken.Ticket{}),
+		Witness: token.NewWitness(netip.MustParseAddrPort("198.51.100.7:7950"), make(ed25519.PublicKey, 32),
+			token.Ticket{}),
 	}
 	got := ShadowConfig(&base)
 	if got.Cluster != "prod-shadow" || got.DataDir != "/var/lib/quorate/shadow" ||

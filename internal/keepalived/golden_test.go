@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/quorate/quorate/internal/config"
-	"github.com/quorate/quorate/internal/token/witnesstoken"
+	"github.com/quorate/quorate/internal/token"
 	"github.com/quorate/quorate/tests/testutil/samples"
 )
 
@@ -61,11 +61,11 @@ func optionsOf(t *testing.T, file string, text []byte) Options {
 		case "lenient":
 			opt.Lenient = true
 		case "witness":
-			token, err := witnesstoken.Parse(value)
+			tok, err := token.ParseWitness(value)
 			if err != nil {
 				t.Fatalf("%s: invalid witness token in the options line: %v", file, err)
 			}
-			opt.Witness = token
+			opt.Witness = tok
 		case "config-id":
 			opt.ConfigID[""] = value
 		case "peers":

@@ -8,7 +8,7 @@ import (
 
 	"github.com/quorate/quorate/election/peerlink"
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/token/witnesstoken"
+	"github.com/quorate/quorate/internal/token"
 )
 
 const (
@@ -60,7 +60,7 @@ func (e *ActiveError) Error() string {
 // If the witness accepts no connection in all that time, it counts as lost, and Abandon returns
 // false and no error.
 func Abandon(
-	ctx context.Context, network peerlink.Network, t witnesstoken.Token, req RecoveryRequest,
+	ctx context.Context, network peerlink.Network, t token.Witness, req RecoveryRequest,
 	onDelay func(time.Duration),
 ) (forgotten bool, _ error) {
 	start := time.Now()
@@ -97,7 +97,7 @@ func Abandon(
 }
 
 func requestRecovery(
-	ctx context.Context, network peerlink.Network, t witnesstoken.Token, req RecoveryRequest,
+	ctx context.Context, network peerlink.Network, t token.Witness, req RecoveryRequest,
 ) (RecoveryResponse, error) {
 	resp, err := exchange(ctx, network, t, RegisterRequest{Recovery: &req})
 	switch {

@@ -1,7 +1,7 @@
 // Package witness defines the protocol between the nodes of a cluster and a shared witness, which
 // is one process that votes in many clusters.
 //
-// A witnesstoken.Token lets a cluster locate and authenticate the witness. The nodes use it to send
+// A token.Witness lets a cluster locate and authenticate the witness. The nodes use it to send
 // a RegisterRequest, which establishes the keys and the witness's identity in that cluster. A
 // connection preface and a packet label carry the cluster ID, so that all clusters can share one
 // port. The witness itself is implemented in package server.
@@ -20,7 +20,7 @@ import (
 
 	"github.com/quorate/quorate/election/peerlink"
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/token/witnesstoken"
+	"github.com/quorate/quorate/internal/token"
 )
 
 const (
@@ -35,9 +35,9 @@ const (
 // A RegisterRequest registers a cluster with a shared witness. Nodes repeat it periodically so that
 // the witness learns of changes.
 type RegisterRequest struct {
-	Ticket  witnesstoken.Ticket `json:"ticket"`
-	Cluster fsm.ClusterID       `json:"cluster"`
-	Name    string              `json:"name"`
+	Ticket  token.Ticket  `json:"ticket"`
+	Cluster fsm.ClusterID `json:"cluster"`
+	Name    string        `json:"name"`
 	// Keys is the text form of the keys that the nodes share with the witness
 	// (peerlink.Keys.ForWitness). PreviousKeys holds the keys that the witness last accepted, which
 	// prove that this is the same cluster.
@@ -84,7 +84,7 @@ type RegisterResponse struct {
 
 // MeasureRTT returns the round-trip time to the witness. It changes no state on the witness, and
 // can be used before the cluster exists.
-func MeasureRTT(ctx context.Context, network peerlink.Network, t witnesstoken.Token) (time.Duration, error) {
+func MeasureRTT(ctx context.Context, network peerlink.Network, t token.Witness) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, registerTimeout)
 	defer cancel()
 	conn, rtt, err := dial(ctx, network, t)
@@ -100,7 +100,7 @@ var ErrConnect = errors.New("connect to the witness")
 
 // dial opens a TLS connection for a registration and verifies that the server's key matches the
 // token. It also returns the round-trip time, measured as the duration of the TCP connect.
-func dial(ctx context.Context, network peerlink.Network, t witnesstoken.Token) (*tls.Conn, time.Duration, error) {
+func dial(ctx context.Context, network peerlink.Network, t token.Witness) (*tls.Conn, time.Duration, error) {
 	start := time.Now()
 	conn, err := WithPreface(fsm.ClusterID{}, network).Dial(ctx, t.Addr)
 	rtt := time.Since(start)
@@ -125,7 +125,7 @@ func dial(ctx context.Context, network peerlink.Network, t witnesstoken.Token) (
 
 // Register registers a cluster with the witness and returns the witness's identity in that cluster.
 func Register(
-	ctx context.Context, network peerlink.Network, t witnesstoken.Token, req RegisterRequest,
+	ctx context.Context, network peerlink.Network, t token.Witness, req RegisterRequest,
 ) (RegisterResponse, error) {
 	req.Ticket = t.Ticket()
 	resp, err := exchange(ctx, network, t, req)
@@ -137,7 +137,7 @@ func Register(
 
 // exchange sends one request on a new connection and returns the reply, which may be a rejection.
 func exchange(
-	ctx context.Context, network peerlink.Network, t witnesstoken.Token, req RegisterRequest,
+	ctx context.Context, network peerlink.Network, t token.Witness, req RegisterRequest,
 ) (RegisterResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, registerTimeout)
 	defer cancel()

@@ -30,7 +30,7 @@ import (
 	"github.com/quorate/quorate/internal/doctor"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/termui"
-	"github.com/quorate/quorate/internal/token/witnesstoken"
+	"github.com/quorate/quorate/internal/token"
 	"github.com/quorate/quorate/tests/testutil/background"
 	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/vrrpcompat"
@@ -83,9 +83,9 @@ func (p *planter) plant(v reflect.Value) {
 				*at = append(*at, p.next(), "--token="+p.next())
 			case *[8]byte:
 				copy(at[:], p.next())
-			case *witnesstoken.Token:
-				_, token, _ := strings.Cut(at.String(), "/")
-				p.secrets = append(p.secrets, token)
+			case *token.Witness:
+				_, tok, _ := strings.Cut(at.String(), "/")
+				p.secrets = append(p.secrets, tok)
 			default:
 				panic(fmt.Sprintf("cannot plant a secret in %s.%s: unsupported type", v.Type(), f.Name))
 			}

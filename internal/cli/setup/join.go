@@ -17,7 +17,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/doctor/preflight"
-	"github.com/quorate/quorate/internal/token/jointoken"
+	"github.com/quorate/quorate/internal/token"
 )
 
 // A JoinRequest describes the joining host to the join server.
@@ -29,16 +29,16 @@ type JoinRequest struct {
 
 // Join fetches this node's configuration and the cluster key from the node that issued token, and
 // calls store to save them. It then acknowledges the files to the issuing node.
-func Join(ctx context.Context, token jointoken.Token, req JoinRequest, store func(Files) error) error {
-	tlsCfg, err := joinTLSConfig(token.ClientKey(), token.ServerKey())
+func Join(ctx context.Context, tok token.Join, req JoinRequest, store func(Files) error) error {
+	tlsCfg, err := joinTLSConfig(tok.ClientKey(), tok.ServerKey())
 	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, exchangeTimeout)
 	defer cancel()
-	conn, err := (&tls.Dialer{Config: tlsCfg}).DialContext(ctx, "tcp", token.Addr.String())
+	conn, err := (&tls.Dialer{Config: tlsCfg}).DialContext(ctx, "tcp", tok.Addr.String())
 	if err != nil {
-		return fmt.Errorf("join the cluster: %w", explainDialError(token, err, time.Now()))
+		return fmt.Errorf("join the cluster: %w", explainDialError(tok, err, time.Now()))
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
@@ -47,10 +47,10 @@ func Join(ctx context.Context, token jointoken.Token, req JoinRequest, store fun
 	var resp joinResponse
 	if err := errors.Join(out.Encode(req), in.Decode(&resp)); err != nil {
 		return fmt.Errorf("join the cluster: the connection to %s was interrupted; run the same command again: %w",
-			token.Addr, err)
+			tok.Addr, err)
 	}
 	if resp.Error != "" {
-		return fmt.Errorf("the node at %s refused the join: %s", token.Addr, resp.Error)
+		return fmt.Errorf("the node at %s refused the join: %s", tok.Addr, resp.Error)
 	}
 	files, err := parseJoinResponse(resp)
 	if err == nil {
@@ -82,7 +82,7 @@ func parseJoinResponse(resp joinResponse) (Files, error) {
 
 // explainDialError turns a failure to connect to the join server into an error that gives the
 // likely cause and a fix.
-func explainDialError(t jointoken.Token, err error, now time.Time) error {
+func explainDialError(t token.Join, err error, now time.Time) error {
 	const newTokenHint = "run `quorate init --invite` on that node and use the new join token"
 	var timeout net.Error
 	switch {

@@ -18,7 +18,7 @@ import (
 	"github.com/quorate/quorate/election/peerlink"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
-	"github.com/quorate/quorate/internal/token/jointoken"
+	"github.com/quorate/quorate/internal/token"
 	"github.com/quorate/quorate/internal/util/connlimit"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/slicesx"
@@ -64,7 +64,7 @@ func (c ClusterInfo) MissingPeers(cfg *config.Config) []netip.AddrPort {
 // A JoinServer hands out the cluster key and a configuration to the hosts that present one join
 // token.
 type JoinServer struct {
-	Token      jointoken.Token
+	Token      token.Join
 	ConfigFile string // the configuration file of the issuing node
 	Log        *slog.Logger
 	// Queries the daemon for the given configuration; the result is empty if no daemon runs.

@@ -17,8 +17,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
-	"github.com/quorate/quorate/internal/token/jointoken"
-	"github.com/quorate/quorate/internal/token/witnesstoken"
+	"github.com/quorate/quorate/internal/token"
 	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/tests/testutil/ports"
 )
@@ -214,7 +213,7 @@ func TestPrompt(t *testing.T) {
 		return netip.MustParseAddr("10.0.0.9")
 	}}
 	witnessAddr := netip.MustParseAddrPort("198.51.100.7:7950")
-	token := witnesstoken.New(witnessAddr, make(ed25519.PublicKey, 32), witnesstoken.Ticket{}).String()
+	tok := token.NewWitness(witnessAddr, make(ed25519.PublicKey, 32), token.Ticket{}).String()
 	for name, tc := range map[string]struct{ typed, want, wantOutput string }{
 		"three nodes": {"\nalpha\n\n10.0.0.8, 10.0.0.10\n\n10.0.0.200\n",
 			`{"prod" "alpha" "10.0.0.9" ["10.0.0.8" "10.0.0.10"] ["10.0.0.200"] "" "" "" ""}`,
@@ -222,8 +221,8 @@ func TestPrompt(t *testing.T) {
 		"invalid answers": {"my cluster\nprod\n\nn2\n10.0.0.8 10.0.0.10\n10.0.0.7\n\n10.0.0.300\n10.0.0.200\n",
 			`{"prod" "n1" "10.0.0.9" ["10.0.0.8" "10.0.0.10"] ["10.0.0.200"] "" "" "" ""}`,
 			"is not an address of this host, got 10.0.0.7"},
-		"two nodes and a witness": {"\n\n10.0.0.8\nline\n" + token + "\n\n10.0.0.200\n",
-			`{"prod" "n1" "10.0.0.9" ["10.0.0.8"] ["10.0.0.200"] "" "` + token + `" "" ""}`,
+		"two nodes and a witness": {"\n\n10.0.0.8\nline\n" + tok + "\n\n10.0.0.200\n",
+			`{"prod" "n1" "10.0.0.9" ["10.0.0.8"] ["10.0.0.200"] "" "` + tok + `" "" ""}`,
 			"two nodes need a third vote"},
 		"two nodes without a witness": {"\n\n10.0.0.8\nnone\n\n10.0.0.200\n",
 			`{"prod" "n1" "10.0.0.9" ["10.0.0.8"] ["10.0.0.200"] "" "" "" ""}`, "no fault tolerance yet"},
@@ -280,7 +279,7 @@ func TestWrite(t *testing.T) {
 
 // startJoinServer runs a join server on loopback until the test ends. It returns the join token,
 // and a channel that receives the result of Serve.
-func startJoinServer(t *testing.T, valid time.Duration, info ClusterInfo) (token jointoken.Token, served chan error) {
+func startJoinServer(t *testing.T, valid time.Duration, info ClusterInfo) (tok token.Join, served chan error) {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "quorate.yaml")
 	key := filepath.Join(filepath.Dir(path), "cluster.key")
@@ -304,10 +303,10 @@ func startJoinServer(t *testing.T, valid time.Duration, info ClusterInfo) (token
 		t.Fatal(err)
 	}
 	l := must.Get(net.Listen("tcp", fmt.Sprint("127.0.0.1:", ports.Reserve(t))))(t)
-	token = jointoken.New(l.Addr().(*net.TCPAddr).AddrPort(), time.Now().Add(valid))
+	tok = token.NewJoin(l.Addr().(*net.TCPAddr).AddrPort(), time.Now().Add(valid))
 	served = make(chan error, 1)
 	server := &JoinServer{
-		Token:        token,
+		Token:        tok,
 		ConfigFile:   path,
 		Log:          slog.New(slog.DiscardHandler),
 		QueryCluster: func(context.Context, *config.Config) ClusterInfo { return info },
@@ -319,7 +318,7 @@ func startJoinServer(t *testing.T, valid time.Duration, info ClusterInfo) (token
 		close(done)
 	}()
 	t.Cleanup(func() { cancel(); <-done })
-	return token, served
+	return tok, served
 }
 
 func joinRequestFor(name, address string) JoinRequest {
@@ -333,7 +332,7 @@ func joinRequestFor(name, address string) JoinRequest {
 // stops after the last node.
 func TestJoin(t *testing.T) {
 	v, served := startJoinServer(t, time.Hour, ClusterInfo{})
-	read, err := jointoken.Parse("quorate init --join '" + v.String() + "'\n")
+	read, err := token.ParseJoin("quorate init --join '" + v.String() + "'\n")
 	if err != nil || read != v {
 		t.Fatalf("Parse(join command) = %v, %v; want %v", read, err, v)
 	}
@@ -414,7 +413,7 @@ func TestJoinWithWrongSecret(t *testing.T) {
 		conn.Close()
 	}
 	for range maxAuthFailures {
-		err := Join(t.Context(), jointoken.New(v.Addr, v.Expires), joinRequestFor("n2", "127.0.0.2"),
+		err := Join(t.Context(), token.NewJoin(v.Addr, v.Expires), joinRequestFor("n2", "127.0.0.2"),
 			func(Files) error { return nil })
 		if err == nil || !strings.Contains(err.Error(), "does not recognize") &&
 			!strings.Contains(err.Error(), "no longer served") {

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/config"
-	"github.com/quorate/quorate/internal/token/jointoken"
+	"github.com/quorate/quorate/internal/token"
 )
 
 const (
@@ -135,7 +135,7 @@ const ServeCommand = "serve-invitation"
 
 // IssueJoinToken creates a join token for the cluster configured in file, and starts a background
 // process that serves the token for up to ttl. Any previous token is revoked.
-func IssueJoinToken(file string, cfg *config.Config, ttl time.Duration) (jointoken.Token, error) {
+func IssueJoinToken(file string, cfg *config.Config, ttl time.Duration) (token.Join, error) {
 	revokeJoinToken(cfg)
 	addr := netip.AddrPortFrom(cfg.Address.Addr(), cfg.Address.Port()+joinPortOffset)
 	l, err := net.ListenTCP("tcp", net.TCPAddrFromAddrPort(addr))
@@ -144,18 +144,18 @@ func IssueJoinToken(file string, cfg *config.Config, ttl time.Duration) (jointok
 		l, err = net.ListenTCP("tcp", net.TCPAddrFromAddrPort(netip.AddrPortFrom(addr.Addr(), 0)))
 	}
 	if err != nil {
-		return jointoken.Token{}, fmt.Errorf("serve the join token: %w", err)
+		return token.Join{}, fmt.Errorf("serve the join token: %w", err)
 	}
 	defer l.Close()
 	socket, err := l.File()
 	if err != nil {
-		return jointoken.Token{}, fmt.Errorf("serve the join token: %w", err)
+		return token.Join{}, fmt.Errorf("serve the join token: %w", err)
 	}
 	defer socket.Close()
-	token := jointoken.New(l.Addr().(*net.TCPAddr).AddrPort(), time.Now().Add(ttl))
+	tok := token.NewJoin(l.Addr().(*net.TCPAddr).AddrPort(), time.Now().Add(ttl))
 	cmd, err := detachedCommand(ServeCommand, file)
 	if err != nil {
-		return token, err
+		return tok, err
 	}
 	cmd.ExtraFiles = []*os.File{socket}
 	// Pass the secret on stdin, because other users can read a process's command line.
@@ -164,13 +164,13 @@ func IssueJoinToken(file string, cfg *config.Config, ttl time.Duration) (jointok
 		err = cmd.Start()
 	}
 	if err == nil {
-		_, err = in.Write([]byte(token.String() + "\n"))
+		_, err = in.Write([]byte(tok.String() + "\n"))
 		err = errors.Join(err, in.Close(), writePID(cfg, joinServerPIDFile, cmd.Process.Pid), cmd.Process.Release())
 	}
 	if err != nil {
-		return token, fmt.Errorf("serve the join token: %w", err)
+		return tok, fmt.Errorf("serve the join token: %w", err)
 	}
-	return token, nil
+	return tok, nil
 }
 
 // writePID writes a PID file in the directory of the socket.
@@ -191,7 +191,7 @@ func writePID(cfg *config.Config, file string, pid int) error {
 func ServeJoinToken(
 	ctx context.Context, file, text string, queryCluster func(context.Context, *config.Config) ClusterInfo,
 ) error {
-	token, err := jointoken.Parse(text)
+	tok, err := token.ParseJoin(text)
 	if err != nil {
 		return err
 	}
@@ -205,7 +205,7 @@ func ServeJoinToken(
 	if to, err := syslog.New(syslog.LOG_DAEMON|syslog.LOG_INFO, "quorate"); err == nil {
 		log = slog.New(slog.NewTextHandler(to, nil))
 	}
-	err = (&JoinServer{Token: token, ConfigFile: file, Log: log, QueryCluster: queryCluster}).Serve(ctx, l)
-	log.Info("stopped serving the join token", "address", token.Addr, "error", err)
+	err = (&JoinServer{Token: tok, ConfigFile: file, Log: log, QueryCluster: queryCluster}).Serve(ctx, l)
+	log.Info("stopped serving the join token", "address", tok.Addr, "error", err)
 	return err
 }

@@ -1,14 +1,14 @@
 package values
 
 import (
-	"github.com/quorate/quorate/internal/token/witnesstoken"
+	"github.com/quorate/quorate/internal/token"
 )
 
 // ParseWitnessToken parses the token of a shared witness, as printed by quorate witness.
-func ParseWitnessToken(s string) (token witnesstoken.Token, text, hint string) {
-	token, err := witnesstoken.Parse(s)
+func ParseWitnessToken(s string) (tok token.Witness, text, hint string) {
+	tok, err := token.ParseWitness(s)
 	if err != nil {
-		return token, "is not a valid witness token: " + err.Error(), "use the token that quorate witness prints"
+		return tok, "is not a valid witness token: " + err.Error(), "use the token that quorate witness prints"
 	}
-	return token, "", ""
+	return tok, "", ""
 }

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/config"
-	"github.com/quorate/quorate/internal/token/witnesstoken"
+	"github.com/quorate/quorate/internal/token"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -16,9 +16,9 @@ import (
 // be at least six times the one-way latency.
 func TestWitnessLatency(t *testing.T) {
 	key := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)).Public().(ed25519.PublicKey)
-	token := witnesstoken.New(netip.MustParseAddrPort("198.51.100.7:7950"), key, witnesstoken.Ticket{})
+	tok := token.NewWitness(netip.MustParseAddrPort("198.51.100.7:7950"), key, token.Ticket{})
 	text := "cluster: prod\nnode: n1\naddress: 10.0.0.1:7950\npeers: [10.0.0.1:7950, 10.0.0.2:7950]\nkey_file: /k\n" +
-		"witness: " + token.String() + "\nvips: {web: {addresses: [10.0.0.200/24]}}\n"
+		"witness: " + tok.String() + "\nvips: {web: {addresses: [10.0.0.200/24]}}\n"
 	for name, tc := range map[string]struct {
 		lease, warning string
 		trip           time.Duration // round-trip time

@@ -16,7 +16,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/api"
-	"github.com/quorate/quorate/internal/token/witnesstoken"
+	"github.com/quorate/quorate/internal/token"
 )
 
 // fileControl is the name of the Unix socket through which local commands reach the running
@@ -37,9 +37,9 @@ func Forget(ctx context.Context, dir, nameOrID string, force bool) (Cluster, err
 
 // RenewToken makes the witness that is running in dir issue a new token, and returns it. Clusters
 // that are already registered can keep using their old token.
-func RenewToken(ctx context.Context, dir string) (witnesstoken.Token, error) {
+func RenewToken(ctx context.Context, dir string) (token.Witness, error) {
 	if _, err := controlRequest[struct{}](ctx, dir, http.MethodPost, "/v1/line"); err != nil {
-		return witnesstoken.Token{}, err
+		return token.Witness{}, err
 	}
 	return ReadToken(dir)
 }

@@ -22,7 +22,7 @@ import (
 	"github.com/quorate/quorate/election/raftnode"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
-	"github.com/quorate/quorate/internal/token/witnesstoken"
+	"github.com/quorate/quorate/internal/token"
 	"github.com/quorate/quorate/internal/witness"
 	"github.com/quorate/quorate/internal/witness/raftvoter"
 	"github.com/quorate/quorate/internal/witness/raftvoter/raftwire"
@@ -42,11 +42,11 @@ type hostileCluster struct {
 	term      uint64
 }
 
-func newHostileCluster(t testing.TB, token witnesstoken.Token, i int) *hostileCluster {
+func newHostileCluster(t testing.TB, tok token.Witness, i int) *hostileCluster {
 	t.Helper()
-	c := &hostileCluster{t: t, id: fsm.ClusterID{0x66, 0x66, byte(i)}, self: fsm.InstanceID{9}, to: token.Addr}
+	c := &hostileCluster{t: t, id: fsm.ClusterID{0x66, 0x66, byte(i)}, self: fsm.InstanceID{9}, to: tok.Addr}
 	key := peerlink.Keys{peerlink.NewKey()}
-	a := must.Get(register(t, token, witness.RegisterRequest{
+	a := must.Get(register(t, tok, witness.RegisterRequest{
 		Cluster: c.id,
 		Name:    "\x1b]0;title\x07\x1b[2J",
 		Keys:    string(key.Text()),
@@ -190,7 +190,7 @@ func TestVillains(t *testing.T) {
 	if len(f) != 3 {
 		t.Skip("a helper process of another test")
 	}
-	token, tokenErr := witnesstoken.Parse(f[0])
+	tok, tokenErr := token.ParseWitness(f[0])
 	victim, victimErr := fsm.ParseInstanceID(f[1])
 	d, durationErr := time.ParseDuration(f[2])
 	if err := errors.Join(tokenErr, victimErr, durationErr); err != nil {
@@ -198,8 +198,8 @@ func TestVillains(t *testing.T) {
 	}
 	ctx, stop := context.WithTimeout(t.Context(), d)
 	defer stop()
-	go newHostileCluster(t, token, 0).sendInvalidRequests(ctx)
-	floodPort(ctx, token.Addr, victim)
+	go newHostileCluster(t, tok, 0).sendInvalidRequests(ctx)
+	floodPort(ctx, tok.Addr, victim)
 }
 
 // TestHostileClustersAreIsolated runs a cluster whose only live host depends on the witness for its

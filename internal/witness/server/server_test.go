@@ -14,7 +14,7 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/election/peerlink"
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/token/witnesstoken"
+	"github.com/quorate/quorate/internal/token"
 	"github.com/quorate/quorate/internal/witness"
 	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
@@ -59,10 +59,10 @@ func serve(t *testing.T, dir string, at netip.AddrPort, maxClusters int) (w *Ser
 
 // register is like witness.Register, but repeats a request that timed out because of a stall.
 func register(
-	t testing.TB, token witnesstoken.Token, req witness.RegisterRequest,
+	t testing.TB, tok token.Witness, req witness.RegisterRequest,
 ) (resp witness.RegisterResponse, err error) {
 	eventually.RetryStalled(t, prefaceTimeout, func() bool {
-		resp, err = witness.Register(t.Context(), peerlink.HostNetwork(loopback), token, req)
+		resp, err = witness.Register(t.Context(), peerlink.HostNetwork(loopback), tok, req)
 		return err == nil || resp.Error != ""
 	})
 	return resp, err
@@ -71,7 +71,7 @@ func register(
 // A fakeCluster is a cluster that a test registers with the witness.
 type fakeCluster struct {
 	t     *testing.T
-	token witnesstoken.Token
+	token token.Witness
 	id    fsm.ClusterID
 }
 

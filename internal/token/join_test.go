@@ -1,4 +1,4 @@
-package jointoken
+package token
 
 import (
 	"net/netip"
@@ -7,10 +7,10 @@ import (
 	"time"
 )
 
-// TestParse checks that the error says whether the token is empty, malformed, truncated or
-// modified.
-func TestParse(t *testing.T) {
-	v := New(netip.MustParseAddrPort("[fd00::1]:7952"), time.Unix(1_800_000_000, 0))
+// TestParseJoinErrors checks that the error says whether the token is empty, malformed, truncated
+// or modified.
+func TestParseJoinErrors(t *testing.T) {
+	v := NewJoin(netip.MustParseAddrPort("[fd00::1]:7952"), time.Unix(1_800_000_000, 0))
 	s := v.String()
 	other := "A"
 	if strings.HasSuffix(s, other) {
@@ -24,32 +24,32 @@ func TestParse(t *testing.T) {
 		s[:len(s)-1] + other:                "has a wrong checksum",
 		strings.Replace(s, "::1", "::2", 1): "has a wrong checksum",
 	} {
-		if _, err := Parse(text); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("Parse(%q) error = %v, want it to contain %q", text, err, want)
+		if _, err := ParseJoin(text); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("ParseJoin(%q) error = %v, want it to contain %q", text, err, want)
 		}
 	}
 }
 
-// TestTokenWithAnyExpiry uses expiry times that cannot be encoded without a hyphen or an
+// TestJoinWithAnyExpiry uses expiry times that cannot be encoded without a hyphen or an
 // underscore. The tokens must still parse, and contain few of these characters.
-func TestTokenWithAnyExpiry(t *testing.T) {
+func TestJoinWithAnyExpiry(t *testing.T) {
 	at := netip.MustParseAddrPort("10.0.0.1:7952")
 	for _, until := range []int64{1_800_000_000, 0x6b3ffbff, 0x6b7effff, 0x6bffffff, 1<<32 - 1} {
-		v := New(at, time.Unix(until, 0))
+		v := NewJoin(at, time.Unix(until, 0))
 		odd := strings.Count(v.encodePayload(), "-") + strings.Count(v.encodePayload(), "_")
-		if got, err := Parse(v.String()); err != nil || got != v || odd > 5 {
-			t.Errorf("Parse(%s) with expiry %d = %v, %v with %d hyphens and underscores; want the same token and at most 5",
+		if got, err := ParseJoin(v.String()); err != nil || got != v || odd > 5 {
+			t.Errorf("ParseJoin(%s) with expiry %d = %v, %v with %d hyphens and underscores; want the same token and at most 5",
 				v, until, got, err, odd)
 		}
 	}
 }
 
-// TestPastedToken checks that a token still parses after chat programs, email clients and terminals
+// TestPastedJoin checks that a token still parses after chat programs, email clients and terminals
 // have mangled it. That includes tokens of earlier versions, which may contain many hyphens and
 // underscores.
-func TestPastedToken(t *testing.T) {
+func TestPastedJoin(t *testing.T) {
 	until := time.Unix(1_800_000_000, 0)
-	old := Token{
+	old := Join{
 		Addr:    netip.MustParseAddrPort("10.0.0.1:7952"),
 		Expires: until,
 		secret:  [16]byte{0xfb, 0xff, 0xbe, 1, 2, 3},
@@ -57,7 +57,7 @@ func TestPastedToken(t *testing.T) {
 	if !strings.Contains(old.String(), "-_") {
 		t.Fatalf("setup: the old-style token %s does not contain \"-_\"", old)
 	}
-	for _, v := range []Token{old, New(old.Addr, until), New(netip.MustParseAddrPort("[fd00::1]:7952"), until)} {
+	for _, v := range []Join{old, NewJoin(old.Addr, until), NewJoin(netip.MustParseAddrPort("[fd00::1]:7952"), until)} {
 		s := v.String()
 		middle := len(s) - 10
 		for _, text := range []string{
@@ -70,23 +70,23 @@ func TestPastedToken(t *testing.T) {
 			"\ufeff" + s, strings.ReplaceAll(s, "-", "–"), strings.ReplaceAll(s, "-", "\u2011"),
 			strings.Replace(s, "/", " / ", 1), s + "xy",
 		} {
-			if got, err := Parse(text); err != nil || got != v {
-				t.Errorf("Parse(%q) = %v, %v; want %v", text, got, err, v)
+			if got, err := ParseJoin(text); err != nil || got != v {
+				t.Errorf("ParseJoin(%q) = %v, %v; want %v", text, got, err, v)
 			}
 		}
 	}
 }
 
-func FuzzParse(f *testing.F) {
-	f.Add(New(netip.MustParseAddrPort("10.0.0.1:7952"), time.Unix(1_800_000_000, 0)).String())
-	f.Add("[::1%eth0]:1/" + strings.Repeat("A", payloadChars))
+func FuzzParseJoin(f *testing.F) {
+	f.Add(NewJoin(netip.MustParseAddrPort("10.0.0.1:7952"), time.Unix(1_800_000_000, 0)).String())
+	f.Add("[::1%eth0]:1/" + strings.Repeat("A", joinPayloadChars))
 	f.Fuzz(func(t *testing.T, text string) {
-		v, err := Parse(text)
+		v, err := ParseJoin(text)
 		if err != nil {
 			return
 		}
-		if again, err := Parse(v.String()); err != nil || again != v {
-			t.Errorf("Parse(%q) = %v, but parsing its String() = %v, %v; want the same token", text, v, again, err)
+		if again, err := ParseJoin(v.String()); err != nil || again != v {
+			t.Errorf("ParseJoin(%q) = %v, but parsing its String() = %v, %v; want the same token", text, v, again, err)
 		}
 	})
 }

@@ -1,6 +1,10 @@
-// Package tokentext handles the text form of join tokens and witness tokens, ADDRESS:PORT/TOKEN,
-// which quorate prints on one host and a user pastes on another.
-package tokentext
+// Package token encodes and parses the tokens that quorate prints on one host and a user pastes on
+// another: the join token of `quorate init` and the token of `quorate witness`. Both have the form
+// ADDRESS:PORT/TOKEN.
+//
+// The package does no networking. Packages setup and witness implement the protocols that use the
+// tokens.
+package token
 
 import (
 	"encoding/binary"
@@ -18,20 +22,20 @@ import (
 // this, even if link markup was inserted into it.
 const maxAddressLen = 80
 
-// AppendChecksum returns token followed by a CRC-32 of the address and the token.
-func AppendChecksum(addr netip.AddrPort, token []byte) []byte {
+// appendChecksum returns token followed by a CRC-32 of the address and the token.
+func appendChecksum(addr netip.AddrPort, token []byte) []byte {
 	sum := crc32.ChecksumIEEE(append([]byte(addr.String()), token...))
 	return binary.BigEndian.AppendUint32(slices.Clip(token), sum)
 }
 
-// Parse extracts an ADDRESS:PORT/TOKEN from text pasted by a user. It tolerates extra text around
+// extract finds an ADDRESS:PORT/TOKEN in text pasted by a user. It tolerates extra text around
 // or inside the token, such as the rest of a command line, spaces, line breaks, quotes or link
 // markup. It passes each candidate, truncated to tokenLen characters, to decode, which must verify
 // the checksum and report whether the candidate is valid.
 //
 // The error message is the end of a sentence, such as "is empty", and the caller prepends the
 // subject. It never contains the token, which may be secret.
-func Parse[T any](
+func extract[T any](
 	text string, tokenLen int, decode func(at netip.AddrPort, token string) (T, bool),
 ) (zero T, err error) {
 	text = strings.Map(func(r rune) rune {
