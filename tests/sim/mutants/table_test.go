@@ -130,7 +130,7 @@ var mutants = []mutant{
 		m.Holder.HandleReply(a)`},
 	{
 		rule: "release-when-reassigned",
-		body: `return g.shared.State.Assignments[g.def.Name].Owner == g.shared.Self.ID || g.lifecycle.isOpen()`,
+		body: `return e.shared.State.Assignments[e.def.Name].Owner == e.shared.Self.ID || e.lifecycle.isOpen()`,
 		test: "./internal/agent/core/groups TestReassignmentReleasesGroup",
 	},
 	{
@@ -349,10 +349,10 @@ var mutants = []mutant{
 		test: "./tests/sim TestPlannedMoveOrdersHooks",
 	},
 	{rule: "await-stop-elsewhere", body: `return 0, true`, test: "./tests/sim TestChainOfMovesAwaitsFirstOwner"},
-	{rule: "await-before-active", body: `return g.preparation.mayBegin`, test: "./tests/sim TestPlannedMoveOrdersHooks"},
+	{rule: "await-before-active", body: `return s.mayBegin`, test: "./tests/sim TestPlannedMoveOrdersHooks"},
 	{
 		rule: "keep-service-only-without-owner",
-		body: `return g.shared.Now < g.unowned.until`,
+		body: `return u.shared.Now < u.until`,
 		test: "./tests/sim TestUnownedServiceStops",
 	},
 

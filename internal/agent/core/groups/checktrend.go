@@ -68,7 +68,7 @@ func (g *group) ownerTrend() (election.CheckTrend, election.CheckSet) {
 		if def.Weight == 0 {
 			unweightedFailing++
 		}
-		if r.LastRun != core.RunFailedAgain || g.mayFailFromStart(def) {
+		if r.LastRun != core.RunFailedAgain || g.start.mayFailFromStart(def) {
 			anyUnsettled = true
 		} else if def.Weight == 0 {
 			decisive |= check

@@ -69,7 +69,7 @@ func (g *group) healthStatus() (out healthSummary) {
 		}
 		switch w := def.Weight; {
 		case def.OwnerOnly:
-			g.addOwnerCheckStatus(&out, def)
+			g.ownerChecks.addStatus(&out, def)
 		case known && !r.Pass && def.SelectsRole:
 			out.failing = append(out.failing, checkFailure(r))
 			out.failingNames = append(out.failingNames, "check "+name)
@@ -88,7 +88,7 @@ func (g *group) healthStatus() (out healthSummary) {
 			out.add(w, g.lifecycle.isOpen() || g.mayInherit(), "check "+name, "", "")
 		}
 	}
-	g.addBackoffStatus(&out)
+	g.backoff.addStatus(&out)
 	for _, t := range g.def.TrackInterfaces {
 		down, known := g.groups.ports.IsDown(t.Interface)
 		up := !down

@@ -22,7 +22,7 @@ func (gs *Groups) UpdateHistory() {
 			Stage:       g.lifecycle.phase.stage(),
 			Deadline:    g.lifecycle.deadline,
 			Inherited:   g.installed.inherited,
-			CloseReason: g.notified.closeReason,
+			CloseReason: g.hooks.closeReason,
 		})
 		for _, name := range g.def.Checks {
 			if failing, known := g.checkOutcome(name); known {
@@ -53,7 +53,7 @@ func (g *group) recordServiceEnd() {
 		ReachableUntil:    g.groups.LANs.ReachableUntil(g.name),
 		InstalledUntil:    g.shared.Now,
 	}
-	if g.notified.closeReason == election.UnfitKernelRefused.String() { // the addresses may be long gone
+	if g.hooks.closeReason == election.UnfitKernelRefused.String() { // the addresses may be long gone
 		end.InstalledUntil = g.reconcile.lastSuccessAt
 	}
 	servedUntil := g.history.OnServiceEnded(end)
@@ -91,7 +91,7 @@ func (g *group) checkOutcome(name string) (failing, known bool) {
 		return true, g.isOwner()
 	case def.OwnerOnly:
 		var status healthSummary
-		g.addOwnerCheckStatus(&status, def)
+		g.ownerChecks.addStatus(&status, def)
 		return true, len(status.failing) > 0
 	}
 	return true, true

@@ -8,12 +8,18 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/agent/core/service"
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
-// This file connects each group to the state machine of its service, which runs the hooks.
+// A hookDriver connects a group to the state machine of its service, which runs the hooks. It
+// records what was last reported about the group, to avoid duplicate notifications.
+type hookDriver struct {
+	*groupEnv
+	service     *service.Machine
+	start       *serviceStart
+	unowned     *unownedService
+	ownerChecks *ownerCheckSet
 
-// A notifiedState records what was last reported about a group, to avoid duplicate notifications.
-type notifiedState struct {
 	state nodestatus.GroupState // the state in the last core.Transition; empty if there was none
 	phase election.ServicePhase // the phase for which a renewal was last requested
 	// The value of service.Machine.Finished for which a report to the leader was last scheduled.
@@ -39,9 +45,7 @@ func (gs *Groups) AdvanceServices() {
 	gs.table.forEachMatching(wasAdvanced, func(g *group) {
 		g.lifecycle.advanced = false
 		g.lifecycle.invalidateChunk()
-		g.notifyState()
-		g.WakeAt(g.service.Advance(g.mayStartService()))
-		g.onServiceAdvanced()
+		g.advanceService()
 		g.lifecycle.routine = g.isRoutine()
 	})
 	gs.advanceLeftovers()
@@ -53,40 +57,58 @@ func (gs *Groups) AdvanceServices() {
 	gs.saveServiceRecord()
 }
 
-// notifyState reports a change of the group's state, and queues the hook for a change or a rerun.
-func (g *group) notifyState() {
-	rerun := g.notified.rerun
-	g.notified.rerun = 0
-	g.updateUnownedService()
-	if g.lifecycle.phase == active && g.service.Target() == core.HookActive && rerun == 0 { // the common case
-		return
+// advanceService runs the hook that the group's state calls for, and passes the state of the service
+// on to everything that depends on it.
+func (g *group) advanceService() {
+	g.unowned.update()
+	if !g.hooks.isSteadilyActive() {
+		state, reason := g.hookState()
+		g.hooks.notify(state, reason, g.assignmentReason())
 	}
-	state, reason := g.hookState()
-	in := core.HookInput{Hook: core.Hook(state), Epoch: g.assignment().Epoch, Reason: reason, Addresses: g.def.Addresses}
-	if state != g.notified.state && state != "" {
-		g.shared.Emit(core.Transition{
-			Group:     g.name,
+	g.WakeAt(g.service.Advance(g.mayStartService()))
+	g.ownerChecks.sync()
+	g.hooks.onServiceAdvanced()
+}
+
+// isSteadilyActive reports whether the group is served, and its service knows that and has nothing to
+// rerun. This is the common case, in which notify would do nothing.
+func (h *hookDriver) isSteadilyActive() bool {
+	return h.lifecycle.phase == active && h.service.Target() == core.HookActive && h.rerun == 0
+}
+
+// setCloseReason records why this host has stopped serving the group, or with "" that it has resumed.
+func (h *hookDriver) setCloseReason(reason string) { h.closeReason = reason }
+
+// notify reports a change of the group's state, and queues the hook for a change or a rerun.
+// startReason is the reason to give to a before_active hook.
+func (h *hookDriver) notify(state nodestatus.GroupState, reason, startReason string) {
+	rerun := h.rerun
+	h.rerun = 0
+	in := core.HookInput{Hook: core.Hook(state), Epoch: h.assignment().Epoch, Reason: reason, Addresses: h.def.Addresses}
+	if state != h.state && state != "" {
+		h.shared.Emit(core.Transition{
+			Group:     h.name,
 			To:        state,
-			From:      g.notified.state,
+			From:      h.state,
 			Epoch:     in.Epoch,
 			Reason:    reason,
 			Addresses: in.Addresses,
 		})
-		g.notified.state = state
+		h.state = state
 	}
-	if g.lifecycle.isOpen() && g.lifecycle.phase != active && g.preparation.mayBegin {
+	if h.lifecycle.isOpen() && h.lifecycle.phase != active && h.start.mayBegin {
 		in.Hook = core.HookBeforeActive
-		in.Reason = g.assignmentReason()
+		in.Reason = startReason
 	}
-	switch target := g.service.Target(); {
-	case in.Hook == "", g.unowned.isRunning():
-	case g.shared.Stopping && in.Hook.IsStop() && target.IsStop(): // the daemon exits when its hooks are done
+	switch target := h.service.Target(); {
+	case in.Hook == "", h.unowned.isRunning():
+	case h.shared.Stopping && in.Hook.IsStop() && target.IsStop(): // the daemon exits when its hooks are done
 	case in.Hook != target:
-		g.service.Enter(in)
-	case rerun != 0 && !g.shared.Stopping:
-		g.service.Rerun(in, rerun)
+		h.service.Enter(in)
+	case rerun != 0 && !h.shared.Stopping:
+		h.service.Rerun(in, rerun)
 		if rerun == service.Requested {
-			g.stopOwnerChecks()
+			h.ownerChecks.stop()
 		}
 	}
 }
@@ -96,22 +118,22 @@ func (g *group) mayStartService() bool {
 	return g.lifecycle.isOpen() && g.shared.Now < g.lifecycle.deadline && g.isOwner()
 }
 
-// onServiceAdvanced passes the state of the service on to everything that depends on it.
-func (g *group) onServiceAdvanced() {
-	g.syncOwnerChecks()
-	if phase := g.servicePhase(); phase != g.notified.phase {
-		g.notified.phase = phase
-		g.shared.RenewSoon()
+// onServiceAdvanced schedules the renewal, the service record and the report that a change of the
+// service calls for.
+func (h *hookDriver) onServiceAdvanced() {
+	if phase := h.start.servicePhase(); phase != h.phase {
+		h.phase = phase
+		h.shared.RenewSoon()
 	}
-	if residue := g.service.Residue(); residue != g.notified.residue {
-		g.notified.residue = residue
-		g.groups.record.due = true
+	if residue := h.service.Residue(); residue != h.residue {
+		h.residue = residue
+		h.groups.record.due = true
 	}
-	if finished := g.service.Finished(); finished != g.notified.finished {
-		g.notified.finished = finished
-		g.groups.history.OnHookFinished()
-		if g.lifecycle.phase == preparing { // the before_active hook may have been removed
-			g.MarkDirty()
+	if finished := h.service.Finished(); finished != h.finished {
+		h.finished = finished
+		h.groups.history.OnHookFinished()
+		if h.lifecycle.phase == preparing { // the before_active hook may have been removed
+			h.MarkDirty()
 		}
 	}
 }
@@ -149,7 +171,7 @@ func (g *group) hookState() (state nodestatus.GroupState, reason string) {
 		return nodestatus.GroupActive, g.assignmentReason()
 	case !g.groups.PreviousRun.Done: // only a leftover service runs a hook this early
 		return "", ""
-	case g.notified.state == "" && starting && (g.service.Target() == "" || g.lifecycle.isOpen()):
+	case g.hooks.state == "" && starting && (g.service.Target() == "" || g.lifecycle.isOpen()):
 		return "", "" // the process has only just started
 	case g.lifecycle.deleted:
 		return nodestatus.GroupBackup, nodestatus.ReasonDeleted
@@ -159,12 +181,12 @@ func (g *group) hookState() (state nodestatus.GroupState, reason string) {
 		return nodestatus.GroupFault, u.String()
 	case g.vrrp.Err != "":
 		return nodestatus.GroupFault, nodestatus.ReasonNoRouter
-	case g.isBackingOffFromStart():
+	case g.backoff.blocksStart():
 		return nodestatus.GroupFault, fsm.ReasonStartFailed.String()
 	case len(health.faults) > 0: // a node in another role is an ordinary backup
 		return nodestatus.GroupFault, election.UnfitCheckFailed.String()
-	case g.notified.closeReason != "":
-		return nodestatus.GroupBackup, g.notified.closeReason
+	case g.hooks.closeReason != "":
+		return nodestatus.GroupBackup, g.hooks.closeReason
 	}
 	return nodestatus.GroupBackup, g.assignmentReason()
 }
@@ -184,7 +206,7 @@ func (g *group) assignmentReason() string {
 // AllHooksFinished reports whether no hook is running or queued on this node.
 func (gs *Groups) AllHooksFinished() bool {
 	for _, g := range gs.table.all() {
-		if !g.isServiceIdle() {
+		if !g.hooks.isQuiet() {
 			return false
 		}
 	}
@@ -196,66 +218,66 @@ func (gs *Groups) AllHooksFinished() bool {
 	return true
 }
 
-// isServiceIdle reports whether no hook or notification of the group is running, queued or postponed.
-func (g *group) isServiceIdle() bool { return g.service.IsQuiet() && !g.unowned.isRunning() }
+// isQuiet reports whether no hook or notification of the group is running, queued or postponed.
+func (h *hookDriver) isQuiet() bool { return h.service.IsQuiet() && !h.unowned.isRunning() }
 
 // RerunHooks handles an operator's request to run a group's hook again. If the service has failed, it
 // starts the service without waiting for the backoff, and returns the start hook that will run.
 // Otherwise it repeats the hook of the group's current state and restarts the owner-only health checks.
 // It takes effect in the next step.
-func (gs *Groups) RerunHooks(name string) (startHook core.Hook, _ error) {
+func (gs *Groups) RerunHooks(name string) (core.Hook, error) {
 	g := gs.table.byName[name]
 	if g == nil || g.lifecycle.deleted {
 		return "", fsm.UnknownGroup(gs.shared.State.Document, name)
 	}
-	if err := g.checkHooksAreIdle(); err != nil {
+	if err := g.hooks.checkIdle(); err != nil {
 		return "", err
 	}
 	if _, hasFailed := g.nextAttemptAt(); hasFailed {
 		g.retryNow()
-		return g.startHook(), nil
+		return startHook(g.service), nil
 	}
 	node := gs.shared.Self.Name
 	switch {
 	case g.lifecycle.isOpen() && g.lifecycle.phase != active:
 		return "", fmt.Errorf("group %s is still starting on %s; run `quorate status` to see what it waits for", name, node)
-	case !g.hasAnythingToRerun():
+	case !g.hooks.hasAnythingToRerun():
 		return "", fmt.Errorf("group %s has no %s hook, so there is nothing to run on %s", name, g.service.Target(), node)
 	}
-	g.requestRerun(service.Requested)
+	g.hooks.requestRerun(service.Requested)
 	return "", nil
 }
 
-// checkHooksAreIdle returns an error if this node cannot begin a hook of the group now.
-func (g *group) checkHooksAreIdle() error {
-	node := g.shared.Self.Name
+// checkIdle returns an error if this node cannot begin a hook of the group now.
+func (h *hookDriver) checkIdle() error {
+	node := h.shared.Self.Name
 	switch {
-	case g.shared.Self.Role == fsm.Witness:
+	case h.shared.Self.Role == fsm.Witness:
 		return fmt.Errorf("node %s is a witness and runs no hooks", node)
-	case g.shared.Stopping:
+	case h.shared.Stopping:
 		return fmt.Errorf("node %s is stopping", node)
-	case g.service.Target() == "":
-		return fmt.Errorf("node %s has just started, and is about to run the hooks of group %s", node, g.name)
-	case !g.service.IsIdle():
+	case h.service.Target() == "":
+		return fmt.Errorf("node %s has just started, and is about to run the hooks of group %s", node, h.name)
+	case !h.service.IsIdle():
 		return fmt.Errorf("the %s hook of group %s has not finished on %s; retry when it has",
-			g.service.Pending(), g.name, node)
+			h.service.Pending(), h.name, node)
 	}
 	return nil
 }
 
 // hasAnythingToRerun reports whether a rerun would run a program, restart a health check or clear a
 // failure.
-func (g *group) hasAnythingToRerun() bool {
-	hasOwnerChecks := g.ownerChecks.running && len(g.ownerOnlyChecks()) > 0
-	hasProgram := g.service.Has(g.service.Target()) || g.service.HasNotification(g.service.Target())
-	return hasOwnerChecks || hasProgram || g.service.Failure().Hook != ""
+func (h *hookDriver) hasAnythingToRerun() bool {
+	hasOwnerChecks := h.ownerChecks.running && len(h.ownerOnlyChecks()) > 0
+	hasProgram := h.service.Has(h.service.Target()) || h.service.HasNotification(h.service.Target())
+	return hasOwnerChecks || hasProgram || h.service.Failure().Hook != ""
 }
 
 // requestRerun makes the hook of the group's current state run again, if its settings allow that.
 // Of several triggers in one step the greatest counts, because it is allowed if any of them is.
-func (g *group) requestRerun(trigger service.Trigger) {
-	g.notified.rerun = max(g.notified.rerun, trigger)
-	g.MarkDirty()
+func (h *hookDriver) requestRerun(trigger service.Trigger) {
+	h.rerun = max(h.rerun, trigger)
+	h.MarkDirty()
 }
 
 // A quorumTracker records whether this node has ever reached a majority of the voters, and whether
@@ -268,7 +290,7 @@ func (gs *Groups) WatchQuorum() {
 	reachable := gs.shared.HasQuorum()
 	if reachable && gs.quorum.lost {
 		for _, g := range gs.table.all() {
-			g.requestRerun(service.QuorumRegained)
+			g.hooks.requestRerun(service.QuorumRegained)
 		}
 		gs.reannounce("")
 	}
@@ -291,7 +313,13 @@ func (gs *Groups) OnPeerReturned(from fsm.InstanceID) {
 	}
 	for _, g := range gs.table.all() {
 		if g.lifecycle.phase == active {
-			g.requestRerun(service.PeerReturned)
+			g.hooks.requestRerun(service.PeerReturned)
 		}
 	}
+}
+
+// startHook returns the first hook that a start of the service runs, or "" if there is none.
+func startHook(m *service.Machine) core.Hook {
+	hook, _ := slicesx.Find([]core.Hook{core.HookBeforeActive, core.HookActive}, m.Has)
+	return hook
 }

@@ -96,16 +96,16 @@ func (g *group) setHookStatus(v *nodestatus.VIPStatus, now election.Instant) {
 // setStartStatus describes the progress of starting the group's service in v.
 func (g *group) setStartStatus(v *nodestatus.VIPStatus, now election.Instant) {
 	v.BeforeActive = g.hasBeforeActive()
-	v.WaitingCode, v.WaitingFor = g.describeStartWait(now)
-	if g.isStartUnproven() && !g.isAssignedSinceFailure() {
-		v.StartError = g.startError
+	v.WaitingCode, v.WaitingFor = g.start.describeWait(now)
+	if g.backoff.isStartUnproven() && !g.backoff.isAssignedSinceFailure() {
+		v.StartError = g.backoff.startError
 	}
 	if at, ok := g.nextAttemptAt(); ok {
 		v.RetryInMS = election.Millis(max(at.Sub(now), time.Millisecond))
 	}
 	a := g.assignment()
 	if g.isOwner() {
-		v.StartFailed = g.isBackingOffFromStart()
+		v.StartFailed = g.backoff.blocksStart()
 	} else if v.BeforeActive && !g.shared.Detector.Unreachable(now, a.Owner) {
 		r := g.shared.Peer(a.Owner).Groups[g.name]
 		v.StartFailed = r.Epoch == a.Epoch && r.StartFailed

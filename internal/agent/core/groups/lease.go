@@ -15,7 +15,7 @@ import (
 // A groupLease is this node's right to hold one group. It computes the deadline from the voters'
 // replies and tracks the release that must be sent to them.
 type groupLease struct {
-	groupEnv
+	*groupEnv
 	replies *election.Holder // the voters' replies
 	// heldElsewhere lists the addresses that another node might still serve without a quorum
 	// (on_quorum_loss: hold). See fsm.State.UnconfirmedHolders.

@@ -47,7 +47,7 @@ func (g *group) isSettled() bool {
 		return confirmed && !g.handover.isStarted()
 	case idle:
 		hasLeftovers := l.deleted || len(l.relay.addrs) > 0 || g.history.NeedsUpdate() || g.unowned.isRunning()
-		return !hasLeftovers && g.notified.state != nodestatus.GroupFault && !g.isOwner()
+		return !hasLeftovers && g.hooks.state != nodestatus.GroupFault && !g.isOwner()
 	}
 	return false
 }

@@ -148,15 +148,6 @@ func (gs *Groups) KeepsConnections() bool {
 // away. It is true from the moment at which this node has applied the move.
 func (g *group) keepsConnections() bool { return len(g.lifecycle.relay.addrs) > 0 || g.handover.keep }
 
-// canSendWithoutLease reports whether the fence lets this host send from the group's VIPs without
-// owning them. If so, connections cannot be kept after a move, because their packets would reach
-// other hosts directly instead of through the new owner.
-//
-//quorate:rule no-relay-for-exempt-vip
-func (g *group) canSendWithoutLease() bool {
-	return slices.Contains(slices.Concat(g.shared.SpeaksFor, g.groups.VIPBlocklist.RealServerGroups()), g.def.Name)
-}
-
 // advanceRelay polls, when due, the connections that remain on this host after the group has moved
 // away. It terminates them when the keep_connections period has expired or the owner would no
 // longer forward packets to this host.

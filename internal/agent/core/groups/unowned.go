@@ -5,6 +5,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/agent/core/service"
+	"github.com/quorate/quorate/internal/agent/core/vrouter"
 	"github.com/quorate/quorate/internal/eligibility"
 )
 
@@ -18,90 +19,115 @@ import (
 
 // An unownedService is a service that runs although this node has released its group.
 type unownedService struct {
+	*groupEnv
+	service *service.Machine
+	vrrp    *vrouter.Set
+	host    unownedServiceHost
+
 	epoch        uint64 // the assignment under which the service last had the group; zero if there is none
 	since, until election.Instant
 }
+
+// An unownedServiceHost tells whether this node could take the group back. The answers depend on the
+// health checks, which in turn depend on whether the service is unowned.
+type unownedServiceHost interface {
+	isEligible() bool
+	passesOwnerChecks() bool
+}
+
+func (g *group) isEligible() bool        { return g.ineligibleReason() == 0 }
+func (g *group) passesOwnerChecks() bool { return g.ownerChecks.allPass() }
 
 func (u *unownedService) isRunning() bool { return u.epoch != 0 }
 
 // maybeKeepService is called before an open group is released.
 func (g *group) maybeKeepService() {
-	s := &g.ownerChecks
-	isStillStarting := s.isFailing && s.failure.Cause == service.NeverPassed && g.startHook() != ""
-	if !isStillStarting || g.def.WhenAllFail != fsm.AllFailRelease || g.lifecycle.phase != active || g.unowned.isRunning() {
+	if !g.ownerChecks.mayStillBeStarting() || g.def.WhenAllFail != fsm.AllFailRelease || g.lifecycle.phase != active {
 		return
 	}
-	next := g.backoff.After(s.failure)
-	g.unowned = unownedService{epoch: s.failure.Epoch, since: g.shared.Now, until: next.End(false)}
-	if !g.mayKeepService() {
-		g.unowned = unownedService{}
-		return
+	failure := g.ownerChecks.failure
+	if began := g.unowned.begin(failure.Epoch, g.backoff.endAfter(failure)); began {
+		g.ownerChecks.backOffNow()
+		g.LogForGroup(core.Info, "leaving the service running without its VIPs, because it may still be starting")
 	}
-	g.recordFailure(s.failure)
-	g.LogForGroup(core.Info, "leaving the service running without its VIPs, because it may still be starting")
-	s.isFailing = false
-	s.lastFailedAt = 0
 }
 
-// updateUnownedService queues the postponed stop hook when it is due, and forgets an unowned service
+// begin postpones the stop hook of the service that has the group under the given epoch. It returns
+// false if the hook is already postponed, or must not be.
+func (u *unownedService) begin(epoch uint64, until election.Instant) bool {
+	if u.isRunning() {
+		return false
+	}
+	u.epoch = epoch
+	u.since = u.shared.Now
+	u.until = until
+	if !u.mayContinue() {
+		u.forget()
+		return false
+	}
+	return true
+}
+
+func (u *unownedService) forget() { u.epoch = 0 }
+
+// update queues the postponed stop hook when it is due, and forgets an unowned service
 // whose group is served again.
-func (g *group) updateUnownedService() {
+func (u *unownedService) update() {
 	switch {
-	case !g.unowned.isRunning():
-	case g.lifecycle.phase == active && g.lifecycle.since >= g.unowned.since:
-		g.unowned = unownedService{}
-	case g.lifecycle.isOpen(): // the VIPs are about to go down, or to come up
-	case g.mayKeepService():
-		g.WakeAt(g.unowned.until)
+	case !u.isRunning():
+	case u.lifecycle.phase == active && u.lifecycle.since >= u.since:
+		u.forget()
+	case u.lifecycle.isOpen(): // the VIPs are about to go down, or to come up
+	case u.mayContinue():
+		u.WakeAt(u.until)
 	default:
-		g.unowned = unownedService{}
-		g.service.Enter(core.HookInput{
+		u.forget()
+		u.service.Enter(core.HookInput{
 			Hook:      core.HookFault,
-			Epoch:     g.assignment().Epoch,
+			Epoch:     u.assignment().Epoch,
 			Reason:    election.UnfitCheckFailed.String(),
-			Addresses: g.def.Addresses,
+			Addresses: u.def.Addresses,
 		})
 	}
 }
 
-// mustStopUnownedService reports whether the group must not open before the postponed stop hook is queued.
-func (g *group) mustStopUnownedService() bool { return g.unowned.isRunning() && !g.mayKeepService() }
+// mustStop reports whether the group must not open before the postponed stop hook is queued.
+func (u *unownedService) mustStop() bool { return u.isRunning() && !u.mayContinue() }
 
-// mayKeepService reports whether the stop hook of an unowned service may be postponed any further.
+// mayContinue reports whether the stop hook of an unowned service may be postponed any further.
 //
 //quorate:rule keep-service-only-without-owner
-func (g *group) mayKeepService() bool {
-	u := &g.unowned
-	if g.shared.Now >= u.until || !g.couldTakeGroupBack() || g.mayServiceRunElsewhere() {
+func (u *unownedService) mayContinue() bool {
+	if u.shared.Now >= u.until || !u.couldTakeGroupBack() || u.mayRunElsewhere() {
 		return false
 	}
-	current := g.assignment()
+	current := u.assignment()
 	if current.Epoch == u.epoch { // a voter knows of the next assignment, which this node is about to apply
-		return g.lifecycle.isStale() && g.shared.Since(u.since) < g.shared.Lease
+		return u.lifecycle.isStale() && u.shared.Since(u.since) < u.shared.Lease
 	}
-	release, known := g.shared.State.NextOwnerChange(g.name, u.epoch)
-	if !known || release.From != g.shared.Self.ID || !release.To.IsZero() {
+	release, known := u.shared.State.NextOwnerChange(u.name, u.epoch)
+	if !known || release.From != u.shared.Self.ID || !release.To.IsZero() {
 		return false
 	}
-	next, isAssigned := g.shared.State.NextOwnerChange(g.name, release.Index)
+	next, isAssigned := u.shared.State.NextOwnerChange(u.name, release.Index)
 	// An assignment before the health checks pass calls for a new attempt.
-	return !isAssigned || next.Index == current.Epoch && g.isOwner() && g.ownerChecks.healthySince != 0
+	return !isAssigned || next.Index == current.Epoch && u.isOwner() && u.host.passesOwnerChecks()
 }
 
 // couldTakeGroupBack reports whether only health checks keep this node from holding the group.
-func (g *group) couldTakeGroupBack() bool {
-	isLeaving := g.shared.Stopping || g.lifecycle.deleted || len(g.ownerOnlyChecks()) == 0
-	return !isLeaving && g.ineligibleReason() == 0 && eligibility.IsAllowed(g.shared.State, g.shared.Self, g.def)
+func (u *unownedService) couldTakeGroupBack() bool {
+	isLeaving := u.shared.Stopping || u.lifecycle.deleted || len(u.ownerOnlyChecks()) == 0
+	return !isLeaving && u.host.isEligible() && eligibility.IsAllowed(u.shared.State, u.shared.Self, u.def)
 }
 
-// mayServiceRunElsewhere reports whether another host may have the group without this node having applied
+// mayRunElsewhere reports whether another host may have the group without this node having applied
 // an assignment that says so.
-func (g *group) mayServiceRunElsewhere() bool {
-	if !g.shared.HasQuorum() || g.shared.DiskErr != nil || g.shared.Now < g.vrrp.ExternalActiveUntil() {
+func (u *unownedService) mayRunElsewhere() bool {
+	if !u.shared.HasQuorum() || u.shared.DiskErr != nil || u.shared.Now < u.vrrp.ExternalActiveUntil() {
 		return true
 	}
-	return g.shared.AnyOtherNode(func(n fsm.Node) bool {
-		r := g.shared.Peer(n.ID).Groups[g.name]
-		return r.Epoch > g.unowned.epoch && r.RequestsLease()
+	return u.shared.AnyOtherNode(func(n fsm.Node) bool {
+		r := u.shared.Peer(n.ID).Groups[u.name]
+		return r.Epoch > u.epoch && r.RequestsLease()
 	})
 }
