@@ -53,22 +53,18 @@ func (g *group) changeAddresses(def fsm.Group) {
 		g.installed.bound = stay
 		coming, _ := core.PartitionAddrs(g.installed.joining.addrs, def)
 		g.installed.joining.setAddrs(coming)
-		g.resolved.addrs = stay
+		g.resolved.retain(stay)
 		g.removeAddresses(removed)
 	} else {
 		g.closeGroup(fsm.ReasonConfigChanged.String())
-		g.resolved.conflictFree = false
-		g.vrrp.Routers = nil
-		g.vrrp.ListenUntil = 0
-		g.ScheduleTick(0)
+		g.conflict.requireProbe()
+		g.vrrp.discardRouters()
 		// The running conflict probe checks the group's old addresses, not the new ones.
 		if g.lifecycle.phase == probing {
 			g.lifecycle.setPhase(waiting)
 		}
 	}
-	g.resolved.pending = g.resolved.pending || g.resolved.known
-	g.resolved.known = false
-	g.resolved.minGen = 0
+	g.resolved.invalidate()
 	*g.def = def
 	if g.lifecycle.isOpen() {
 		routesChanged := g.syncRoutesAndRules(g.installed.bound)
@@ -76,7 +72,7 @@ func (g *group) changeAddresses(def fsm.Group) {
 			g.refresh()
 		}
 	}
-	g.resolveLinks()
+	g.resolved.request()
 }
 
 // canChangeInPlace reports whether the remaining addresses can be served during the change to def.
@@ -179,7 +175,7 @@ func (g *group) advanceJoining() {
 		return
 	}
 	j.gen = g.shared.NextGen()
-	if toProbe := g.addrsToProbe(j.addrs); !j.conflictFree && len(toProbe) > 0 {
+	if toProbe := g.vrrp.addrsToProbe(j.addrs); !j.conflictFree && len(toProbe) > 0 {
 		g.shared.Emit(core.Probe{Group: g.name, Gen: j.gen, Addrs: toProbe})
 		return
 	}
@@ -208,13 +204,13 @@ func (g *group) onJoinProbeResult(ev core.Probed) {
 	case ev.Err != nil:
 		g.LogForGroup(core.Error, "failed to probe the LAN for a duplicate address", "error", ev.Err)
 		j.notBefore = g.shared.Now.Add(kernelErrorBackoff)
-	case ev.MAC != "" && !slices.Contains(core.PlainAddrs(g.addrsToProbe(j.addrs)), ev.Addr):
+	case ev.MAC != "" && !slices.Contains(core.PlainAddrs(g.vrrp.addrsToProbe(j.addrs)), ev.Addr):
 		// Ignore the conflict: since the probe began, a VRRP router has been seen advertising the
 		// address, which explains the reply.
 	case ev.MAC != "":
-		j.notBefore = g.recordConflict(ev, "not adding it to the group")
+		j.notBefore = g.conflict.record(ev, "not adding it to the group")
 	default:
-		g.conflict = conflict{}
+		g.conflict.clear()
 		j.conflictFree = true
 	}
 }
@@ -234,7 +230,7 @@ func (g *group) onJoinResult(ev core.EnsureResult) {
 	if !g.def.KeepConnections {
 		g.shared.Emit(core.EndStaleConnections{Group: g.name, Addrs: g.installed.joining.addrs})
 	}
-	g.conflict = conflict{}
+	g.conflict.clear()
 	g.installed.joining.setAddrs(nil)
 	if g.resolved.known {
 		g.planJoin(g.vrrp.Routers)
@@ -272,5 +268,5 @@ func (g *group) updateDefinition(def fsm.Group) {
 	if g.resolved.known {
 		g.routerView().Configure(g.resolved.addrs)
 	}
-	g.resolveLinks()
+	g.resolved.request()
 }

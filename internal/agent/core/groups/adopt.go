@@ -39,7 +39,7 @@ func (g *group) adopt(leftovers []core.InheritedAddr) {
 	g.groups.table.byAddr = nil
 	g.installed.inherited = true
 	g.reconcile.nextRefreshAt = g.shared.Now.Add(refreshInterval)
-	g.resolved.conflictFree = true
+	g.conflict.markFree()
 	if !g.resolved.known || !core.InheritedInPlace(g.resolved.addrs, leftovers) {
 		g.closeGroup("device-changed")
 		return

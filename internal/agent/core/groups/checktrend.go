@@ -90,4 +90,6 @@ func (g *group) ownerTrend() (election.CheckTrend, election.CheckSet) {
 // hasOtherFailure reports whether the group should leave this node for a reason that needs no
 // comparison, such as a tracked interface. compared is the number of failing comparable health
 // checks without a weight.
-func (g *group) hasOtherFailure(compared int) bool { return len(g.failingReasons()) > compared }
+func (g *group) hasOtherFailure(compared int) bool {
+	return len(g.eligibility.failingReasons()) > compared
+}

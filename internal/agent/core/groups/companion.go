@@ -14,7 +14,7 @@ import (
 // updateCompanions sets the advertisers and companions of all groups from the cluster configuration.
 func (gs *Groups) updateCompanions() {
 	for _, g := range gs.table.all() {
-		g.advertisers = nil
+		g.vrrp.setAdvertisers(nil)
 		g.companions = nil
 	}
 	for _, g := range gs.table.all() {
@@ -23,26 +23,28 @@ func (gs *Groups) updateCompanions() {
 		}
 		for _, name := range g.def.Together {
 			if a := gs.table.byName[name]; a != nil && !a.lifecycle.deleted && a.def.VRRP.ID != 0 {
-				g.advertisers = append(g.advertisers, a)
+				g.vrrp.setAdvertisers(append(g.vrrp.advertisers, &a.vrrp))
 				a.companions = append(a.companions, g)
 			}
 		}
 	}
 }
 
+func (r *groupRouters) setAdvertisers(advertisers []*groupRouters) { r.advertisers = advertisers }
+
 // blockingAdvertiser returns the advertiser whose external routers prevent this node from holding
 // the companion, and the reason. It returns nil if there is none.
 //
 //quorate:rule companion-yields-with-advertiser
-func (g *group) blockingAdvertiser() (advertiser *group, reason string) {
-	for _, a := range g.advertisers {
-		reason := a.readOnlyRouterView().BlockReason(g.resolved.conflictFree)
+func (r *groupRouters) blockingAdvertiser() (advertiser *groupRouters, reason string) {
+	for _, a := range r.advertisers {
+		reason := a.readOnlyView().BlockReason(r.conflict.isFree)
 		if reason != "" && reason != nodestatus.ReasonNoRouter {
 			return a, reason
 		}
 		// A router with a lower priority also stays Active until the advertiser takes over from it.
 		isTakingOver := a.lifecycle.phase == binding || a.lifecycle.phase == active
-		if g.isOwner() && !isTakingOver && g.shared.Now < a.vrrp.ExternalActiveUntil() {
+		if r.isOwner() && !isTakingOver && r.shared.Now < a.ExternalActiveUntil() {
 			return a, nodestatus.ReasonOutranked
 		}
 	}
@@ -51,8 +53,8 @@ func (g *group) blockingAdvertiser() (advertiser *group, reason string) {
 
 // advertiserProblem describes why the companion yields to an external router, or returns "" if it
 // does not.
-func (g *group) advertiserProblem() string {
-	a, reason := g.blockingAdvertiser()
+func (r *groupRouters) advertiserProblem() string {
+	a, reason := r.blockingAdvertiser()
 	if reason != nodestatus.ReasonOutranked {
 		return ""
 	}
@@ -61,22 +63,14 @@ func (g *group) advertiserProblem() string {
 
 // advertiserHasSeenExternal reports whether an external router has advertised the VIPs of one of
 // the companion's advertisers. A host that uses the companion's VIPs is then no address conflict.
-func (g *group) advertiserHasSeenExternal() bool {
-	return slices.ContainsFunc(g.advertisers, func(a *group) bool { return a.vrrp.HasSeenExternal() })
-}
-
-// wakeForAdvertisers schedules a companion for when time alone can end the block by an advertiser.
-func (g *group) wakeForAdvertisers() {
-	for _, a := range g.advertisers {
-		g.wakeIfFuture(a.vrrp.ListenUntil)
-		g.wakeIfFuture(a.vrrp.ExternalActiveUntil())
-	}
+func (r *groupRouters) advertiserHasSeenExternal() bool {
+	return slices.ContainsFunc(r.advertisers, func(a *groupRouters) bool { return a.HasSeenExternal() })
 }
 
 // wakeCompanions schedules those companions of an advertiser that must close, or may open.
 func (g *group) wakeCompanions() {
 	for _, c := range g.companions {
-		isBlocked := c.vrrpBlockReason() != ""
+		isBlocked := c.vrrp.blockReason() != ""
 		if isBlocked && c.lifecycle.isOpen() || !isBlocked && c.lifecycle.phase == waiting {
 			c.MarkDirty()
 		}

@@ -25,7 +25,7 @@ func (gs *Groups) OnConfigChanged() {
 			g = gs.newGroup(def)
 			gs.table.add(g)
 			gs.setRemovedGroupStopError(def.Name, nil)
-			g.resolveLinks()
+			g.resolved.request()
 		case !fsm.SameVIPConfig(*g.def, def):
 			g.changeAddresses(def)
 		default:

@@ -1,10 +1,8 @@
 package groups
 
 import (
-	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
-	"github.com/quorate/quorate/internal/nodestatus"
 )
 
 // A healthCheckSet holds the configured health checks and their latest results on this node.
@@ -26,134 +24,6 @@ func (s *healthCheckSet) setDefinitions(defs []fsm.Check) {
 		}
 	}
 	s.defs = byName
-}
-
-// A healthSummary is the combined result of a group's health checks and tracked interfaces on this
-// node.
-type healthSummary struct {
-	// failing describes the failing health checks and tracked interfaces of weight zero. An owner
-	// with such a failure keeps serving until the leader assigns the group to another node.
-	failing []nodestatus.Failure
-	// otherRole names the health checks in failing that select a role.
-	otherRole []string
-	// faults has the other entries of failing.
-	faults []nodestatus.Failure
-	// backingOff is true if failing has an entry for the backoff after an owner-only health check
-	// failed.
-	backingOff bool
-	// starting describes the owner-only health checks that are in their start period.
-	starting []string
-	// pending describes the health checks of weight zero that have no result yet. They do not make
-	// a node lose a group that it already serves.
-	pending []string
-	// weightedFailing describes the failing health checks and tracked interfaces with a nonzero
-	// weight. They only affect the priority.
-	weightedFailing []nodestatus.Failure
-	// failingNames and weightedNames say what fails, such as "check nginx", without the reason or a
-	// program's output. They correspond to failing and weightedFailing.
-	failingNames, weightedNames []string
-	priorityAdjustment          int
-}
-
-// healthStatus evaluates the group's health checks and tracked interfaces. The result is empty on a
-// witness, which holds no groups and runs no checks.
-func (g *group) healthStatus() (out healthSummary) {
-	if g.shared.Self.Role == fsm.Witness {
-		return out
-	}
-	for _, name := range g.def.Checks {
-		r, known := g.groups.healthChecks.results[name]
-		def := g.groups.healthChecks.defs[name]
-		if def == nil {
-			continue // the group was deleted together with its health checks
-		}
-		switch w := def.Weight; {
-		case def.OwnerOnly:
-			g.ownerChecks.addStatus(&out, def)
-		case known && !r.Pass && def.SelectsRole:
-			out.failing = append(out.failing, checkFailure(r))
-			out.failingNames = append(out.failingNames, "check "+name)
-			out.otherRole = append(out.otherRole, name)
-		case known && isFalling(def, r) && g.isClusterStandby():
-			// The key fall keeps a group on its owner through a short failure. It must not make the
-			// node look like a good place for a group that is elsewhere.
-			out.add(w, false, "check "+name, "the latest run has failed", "")
-		case known:
-			out.add(w, r.Pass, "check "+name, r.Reason, r.Output)
-		case w == 0:
-			out.pending = append(out.pending, "check "+name+" has no result yet")
-		default:
-			// No result yet: count as passing on the serving node, so that a new check does not
-			// move the group.
-			out.add(w, g.lifecycle.isOpen() || g.mayInherit(), "check "+name, "", "")
-		}
-	}
-	g.backoff.addStatus(&out)
-	for _, t := range g.def.TrackInterfaces {
-		down, known := g.groups.ports.IsDown(t.Interface)
-		up := !down
-		if !known {
-			up = g.mayInherit()
-		}
-		out.add(t.Weight, up, "interface "+t.Interface, "it is missing or down", "")
-	}
-	out.priorityAdjustment = min(max(out.priorityAdjustment, -election.MaxAdjust), election.MaxAdjust)
-	return out
-}
-
-// isFalling reports whether r is the result of a weighted health check whose latest run has failed,
-// but that still counts as passing. def may be nil.
-func isFalling(def *fsm.Check, r core.CheckResult) bool {
-	return def != nil && def.Weight != 0 && r.Pass && r.LastRun.IsFailure()
-}
-
-// isClusterStandby reports whether this node could get the group only through a new assignment.
-func (g *group) isClusterStandby() bool { return !g.shared.Standalone && !g.isOwner() }
-
-// ineligibleReason classifies the entries of failing. It returns zero if there are none.
-func (s *healthSummary) ineligibleReason() election.Unfit {
-	faults := len(s.faults)
-	if s.backingOff {
-		faults--
-	}
-	switch {
-	case faults > 0:
-		return election.UnfitCheckFailed
-	case len(s.otherRole) > 0:
-		return election.UnfitRoleCheckFailed
-	case s.backingOff:
-		return election.UnfitBackoff
-	}
-	return 0
-}
-
-// isOtherRoleExpected reports whether it is normal for a health check that selects a role to fail
-// on this node. It is not normal on the owner, or while no node has the role.
-func (g *group) isOtherRoleExpected() bool {
-	return g.shared.Standalone || !g.assignment().Owner.IsZero() && !g.isOwner()
-}
-
-func checkFailure(r core.CheckResult) nodestatus.Failure {
-	return nodestatus.Failure{Text: "check " + r.Check + ": " + r.Reason, Output: r.Output}
-}
-
-// addFault records a failure of weight zero, other than that of a health check that selects a role.
-func (s *healthSummary) addFault(name string, f nodestatus.Failure) {
-	s.failing = append(s.failing, f)
-	s.failingNames = append(s.failingNames, name)
-	s.faults = append(s.faults, f)
-}
-
-func (s *healthSummary) add(weight int, pass bool, subject, reason, output string) {
-	if !pass && weight == 0 {
-		s.addFault(subject, nodestatus.Failure{Text: subject + ": " + reason, Output: output})
-	} else if !pass {
-		s.weightedFailing = append(s.weightedFailing, nodestatus.Failure{Text: subject + ": " + reason, Output: output})
-		s.weightedNames = append(s.weightedNames, subject)
-	}
-	if weight > 0 && pass || weight < 0 && !pass {
-		s.priorityAdjustment += weight
-	}
 }
 
 // onHealthCheckResult stores the result of a health check, and re-evaluates eligibility if the

@@ -15,7 +15,7 @@ import (
 func (gs *Groups) UpdateHistory() {
 	gs.table.forEachMatching(wasAdvanced, func(g *group) {
 		if g.history.WasOwner() && !g.isOwner() {
-			health := g.healthStatus()
+			health := g.health.status()
 			g.history.OnMovedAway(health.failingNames, health.weightedNames)
 		}
 		g.history.Update(history.GroupState{

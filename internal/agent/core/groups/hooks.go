@@ -158,8 +158,8 @@ func (gs *Groups) onHookFinished(ev core.HookFinished) {
 // hookState returns the group's state as reported to hooks, and the reason for it. The state is
 // empty while it is not yet known.
 func (g *group) hookState() (state nodestatus.GroupState, reason string) {
-	u := g.ineligibleReason()
-	health := g.healthStatus()
+	u := g.eligibility.ineligibleReason()
+	health := g.health.status()
 	resolving := !g.resolved.known && g.resolved.err == ""
 	adopting := g.installed.inherited && g.lifecycle.isOpen()
 	// The first results of the health checks decide between backup and fault. With a before_active

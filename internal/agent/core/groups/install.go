@@ -10,33 +10,6 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// A linkResolution records on which interfaces of this host a group's addresses belong.
-type linkResolution struct {
-	addrs []vipctl.Address // the addresses with their interfaces, from the last lookup
-	known bool             // the lookup was for the current configuration and found all interfaces
-	// pending is true while the lookup for a changed configuration is outstanding. During that time
-	// the lack of an interface does not make this host ineligible.
-	pending bool
-	gen     uint64 // ID of the latest core.ResolveLinks request
-	// minGen is the ID of the oldest request whose result is still of use. It is zero until the first
-	// request for the group's current addresses.
-	minGen uint64
-	// Why the interface lookup failed, even if the VIP stayed on its current interface.
-	err string
-	// conflictFree is true if no foreign host uses the addresses, either because a node of the
-	// cluster was seen to hold them or because a probe found no conflict. A takeover can then skip
-	// the probe.
-	conflictFree bool
-}
-
-// accepts reports whether the result of a lookup should be used. The result of the latest request
-// always is. While the interfaces are unknown, so is an earlier request's success for the same
-// addresses: link notifications repeat the lookup, and must not delay it beyond the moment at which a
-// restarted daemon decides whether to adopt the group.
-func (r *linkResolution) accepts(ev core.LinksResolved) bool {
-	return ev.Gen == r.gen || !r.known && ev.Err == nil && ev.Gen >= r.minGen
-}
-
 // An installState lists the resources that a group has, or may have, installed on this host. All of
 // them must be removed before the group is released.
 type installState struct {

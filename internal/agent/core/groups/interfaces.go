@@ -1,14 +1,10 @@
 package groups
 
 import (
-	"net/netip"
-	"slices"
 	"time"
 
-	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/util/slicesx"
-	"github.com/quorate/quorate/vipctl"
 )
 
 // resolveInterval is the time between two interface lookups for a group whose interface has not
@@ -40,8 +36,8 @@ func (gs *Groups) onLinkChange(ev core.LinkChanged) {
 	}
 	gs.updateRouters()
 	for _, g := range gs.table.all() {
-		if !g.resolved.known || g.usesLink(ev.Name) {
-			g.resolveLinks()
+		if !g.resolved.known || g.resolved.usesLink(ev.Name) {
+			g.resolved.request()
 		}
 	}
 	gs.OnEligibilityChanged()
@@ -50,34 +46,18 @@ func (gs *Groups) onLinkChange(ev core.LinkChanged) {
 // isLinkInUse reports whether any group uses the interface.
 func (gs *Groups) isLinkInUse(link string) bool {
 	for _, g := range gs.table.byName {
-		if g.usesLink(link) {
+		if g.resolved.usesLink(link) {
 			return true
 		}
 	}
 	return false
 }
 
-// usesLink reports whether the group's addresses resolve to the interface, are configured for it,
-// or the group tracks it. The configured name may differ from the kernel's name for the interface.
-func (g *group) usesLink(link string) bool {
-	return slices.ContainsFunc(g.resolved.addrs, func(p vipctl.Address) bool { return p.Link == link }) ||
-		g.configuresLink(link) ||
-		slices.ContainsFunc(g.def.TrackInterfaces, func(t fsm.TrackedInterface) bool { return t.Interface == link })
-}
-
-// configuresLink reports whether the cluster configuration names the interface for one of the
-// group's addresses.
-func (g *group) configuresLink(link string) bool {
-	return slices.ContainsFunc(g.def.Addresses, func(p netip.Prefix) bool {
-		return g.def.InterfaceOf(p.Addr()) == link
-	})
-}
-
 // isLinkAwaited reports whether the interface is configured for a group whose interfaces have not
 // been found yet. An event for such an interface means that it is new or was renamed back.
 func (gs *Groups) isLinkAwaited(link string) bool {
 	for _, g := range gs.table.byName {
-		if !g.resolved.known && g.configuresLink(link) {
+		if !g.resolved.known && g.resolved.configuresLink(link) {
 			return true
 		}
 	}
@@ -93,25 +73,9 @@ func (gs *Groups) retryResolveIfDue() {
 	gs.nextResolveAt = gs.shared.Now.Add(resolveInterval)
 	for _, g := range gs.table.all() {
 		if !g.resolved.known {
-			g.resolveLinks()
+			g.resolved.request()
 		}
 	}
-}
-
-// resolveLinks requests a lookup of the interfaces on which the group's addresses belong.
-func (g *group) resolveLinks() {
-	g.resolved.gen = g.shared.NextGen()
-	if g.resolved.minGen == 0 {
-		g.resolved.minGen = g.resolved.gen
-	}
-	req := core.ResolveLinks{Group: *g.def, Gen: g.resolved.gen}
-	// Tell the lookup which interfaces the addresses are on now. Do so also if the configuration
-	// has changed and its lookup is pending, as long as this node still serves the remaining
-	// addresses.
-	if g.resolved.known || g.lifecycle.isOpen() {
-		req.Current = g.resolved.addrs
-	}
-	g.shared.Emit(req)
 }
 
 // onResolved handles the result of an interface lookup (core.ResolveLinks). If this node is serving
@@ -121,30 +85,17 @@ func (gs *Groups) onResolved(ev core.LinksResolved) {
 	if g == nil || !g.resolved.accepts(ev) {
 		return
 	}
-	g.resolved.minGen = ev.Gen
 	g.MarkDirty()
 	if ev.Err != nil {
-		// A witness needs no interface.
-		if gs.shared.Self.Role != fsm.Witness && (g.resolved.known || g.resolved.err == "") {
-			g.LogForGroup(core.Warn, "no interface for the group on this host", "error", ev.Err)
-		}
-		g.resolved.known = false
-		g.resolved.pending = false
-		g.resolved.err = ev.Err.Error()
+		g.resolved.onFailed(ev)
 		return
 	}
 	if g.lifecycle.isOpen() && len(slicesx.Difference(g.installed.bound, ev.Addrs)) > 0 {
 		g.closeGroup("device-changed")
 		// The new interface may lead to another LAN, where the address may be in use.
-		g.resolved.conflictFree = false
+		g.conflict.requireProbe()
 	}
-	g.resolved.addrs = ev.Addrs
-	g.resolved.known = true
-	g.resolved.pending = false
-	g.resolved.err = ""
-	if ev.KeptErr != nil {
-		g.resolved.err = ev.KeptErr.Error()
-	}
+	g.resolved.onFound(ev)
 	oldRouters := g.vrrp.Routers
 	g.routerView().Configure(g.resolved.addrs)
 	if g.lifecycle.isOpen() {

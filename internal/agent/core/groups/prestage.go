@@ -73,7 +73,7 @@ func (g *group) maybePrestage() {
 // address, the VMAC interface must be up only on the host that serves the group. With a before_active
 // hook, the lease is not the last step.
 func (g *group) canPrestage() bool {
-	return g.shared.IsFenced() && !g.def.VMAC && !holdsOnQuorumLoss(g.def) && g.vrrpBlockReason() == "" &&
+	return g.shared.IsFenced() && !g.def.VMAC && !holdsOnQuorumLoss(g.def) && g.vrrp.blockReason() == "" &&
 		!g.needsProbe() && !g.hasBeforeActive()
 }
 
@@ -83,7 +83,7 @@ func (g *group) shouldStayPrestaged() bool {
 	start, known := g.lease.earliestStart()
 	soon := g.shared.Now < g.installed.prestaged.until ||
 		known && start.Sub(g.shared.Now) <= election.LeaseRecordMargin(g.shared.Lease, g.shared.Grace)
-	if !soon || g.shared.Now < g.fault.until {
+	if !soon || g.shared.Now < g.eligibility.fault.until {
 		return false
 	}
 	if !g.resolved.known || !g.canPrestage() {
@@ -111,7 +111,7 @@ func (g *group) UpcomingAddrs() []vipctl.Address {
 	if g.lifecycle.phase != waiting || !wants || g.shared.Now >= until {
 		return nil
 	}
-	if g.shared.Now < g.fault.until || !g.resolved.known || g.isAddressInUse() || !g.canPrestage() {
+	if g.shared.Now < g.eligibility.fault.until || !g.resolved.known || g.isAddressInUse() || !g.canPrestage() {
 		return nil
 	}
 	g.WakeAt(until)

@@ -105,7 +105,7 @@ func (gs *Groups) onReconcileResult(ev core.ReconcileResult) {
 	gs.setCoalescingNICs(ev.CoalescingNICs)
 	if ev.NetworksChanged {
 		for _, g := range gs.table.all() {
-			g.resolveLinks()
+			g.resolved.request()
 		}
 	}
 	// Match each manually added VIP to its configured address, because the configuration may use
@@ -168,7 +168,7 @@ func (g *group) onRefreshResult(ev core.EnsureResult) {
 	switch {
 	case !canServe:
 		g.LogForGroup(core.Error, "failed to restore the VIP in the kernel", "error", ev.Err)
-		g.markIneligible(election.UnfitKernelRefused, ev.Err, kernelErrorBackoff)
+		g.eligibility.markIneligible(election.UnfitKernelRefused, ev.Err, kernelErrorBackoff)
 		g.closeGroup(election.UnfitKernelRefused.String())
 		g.MarkDirty()
 	case ev.Err == nil && !ev.Missing.IsEmpty():

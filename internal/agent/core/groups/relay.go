@@ -222,7 +222,7 @@ func (g *group) shouldContinueRelay() bool {
 	if g.def.KeepFor <= 0 || g.lifecycle.deleted {
 		return false
 	}
-	if relay.afterFailover && (len(g.healthStatus().failing) > 0 || g.earlierOwnerUsesRelay()) {
+	if relay.afterFailover && (len(g.health.status().failing) > 0 || g.earlierOwnerUsesRelay()) {
 		return false
 	}
 	if g.plannedMoveSource().Node != g.shared.Self.ID && !g.wasLostHere() && !g.isOwner() {

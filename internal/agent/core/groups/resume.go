@@ -99,7 +99,7 @@ func (g *group) resumeObstacle(addrs []vipctl.Address, until election.Instant) s
 	switch {
 	case !g.isHiddenByFence():
 		return "the fence would not block this host's packets from the group's VIPs"
-	case len(g.healthStatus().failing) > 0:
+	case len(g.health.status().failing) > 0:
 		return "a health check is failing on this host"
 	case len(removed) > 0 || len(g.installed.leaving.Addrs) > 0 || g.lifecycle.deleted:
 		return "a configuration change has removed VIPs from the group"

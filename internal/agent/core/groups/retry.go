@@ -48,7 +48,7 @@ func (g *group) nextAttemptAt() (election.Instant, bool) {
 		return g.backoff.end(), true
 	}
 	if g.assignment().Owner.IsZero() && g.backoff.isActive() && startHook(g.service) != "" {
-		reason, _ := g.eligibility()
+		reason, _ := g.eligibility.report()
 		return g.backoff.end(), reason == election.UnfitBackoff && eligibility.IsAllowed(g.shared.State, g.shared.Self, g.def)
 	}
 	return g.restartAt()

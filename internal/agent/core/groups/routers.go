@@ -9,24 +9,43 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
+// A groupRouters holds a group's virtual routers, and decides what the VRRP routers outside the
+// cluster allow.
+type groupRouters struct {
+	*groupEnv
+	conflict *conflictWatch
+	health   *groupHealth
+
+	vrouter.Set
+	// advertisers belong to the groups with VRRP with which this one yields; see companion.go.
+	advertisers []*groupRouters
+}
+
+// discardRouters forgets the virtual routers, until the group's interfaces are known again.
+func (r *groupRouters) discardRouters() {
+	r.Routers = nil
+	r.ListenUntil = 0
+	r.ScheduleTick(0)
+}
+
 // routerView returns the view of the group that its VRRP virtual routers use. Through it they can
 // read the group's state and also act on the group.
 func (g *group) routerView() vrouter.View {
-	v := g.readOnlyRouterView()
+	v := g.vrrp.readOnlyView()
 	v.Group = g
 	return v
 }
 
-// readOnlyRouterView is like routerView, but only for queries that change nothing.
-func (g *group) readOnlyRouterView() vrouter.View {
+// readOnlyView is like group.routerView, but only for queries that change nothing.
+func (r *groupRouters) readOnlyView() vrouter.View {
 	return vrouter.View{
-		Set:      &g.vrrp,
-		Shared:   g.shared,
-		Ports:    g.groups.ports,
-		Def:      g.def,
-		Priority: g.advertPriority(),
-		Open:     g.lifecycle.isOpen(),
-		Active:   g.lifecycle.phase == active,
+		Set:      &r.Set,
+		Shared:   r.shared,
+		Ports:    r.groups.ports,
+		Def:      r.def,
+		Priority: r.advertPriority(),
+		Open:     r.lifecycle.isOpen(),
+		Active:   r.lifecycle.phase == active,
 	}
 }
 
@@ -55,31 +74,31 @@ func (g *group) OnExternalAdvert(addrs []vipctl.Address) {
 }
 
 func (g *group) clearConflictOn(addrs []vipctl.Address) {
-	if g.fault.reason == election.UnfitConflict && slices.Contains(core.PlainAddrs(addrs), g.conflict.addr) {
-		g.fault = fault{}
-		g.conflict = conflict{}
+	if g.eligibility.fault.reason == election.UnfitConflict && slices.Contains(core.PlainAddrs(addrs), g.conflict.addr) {
+		g.eligibility.clearFault()
+		g.conflict.clear()
 		g.MarkDirty()
 	}
 }
 
-// vrrpBlockReason returns why other VRRP routers prevent this node from holding the group, or "" if
+// blockReason returns why other VRRP routers prevent this node from holding the group, or "" if
 // they do not. VRRP can stop a node from using its lease, but never allows it to serve without one.
-func (g *group) vrrpBlockReason() string {
-	if advertiser, reason := g.blockingAdvertiser(); advertiser != nil {
+func (r *groupRouters) blockReason() string {
+	if advertiser, reason := r.blockingAdvertiser(); advertiser != nil {
 		return reason
 	}
-	return g.readOnlyRouterView().BlockReason(g.resolved.conflictFree)
+	return r.readOnlyView().BlockReason(r.conflict.isFree)
 }
 
 // addrsToProbe returns those of the addresses that need a conflict probe.
-func (g *group) addrsToProbe(addrs []vipctl.Address) []vipctl.Address {
-	if g.def.UsesBGP() {
+func (r *groupRouters) addrsToProbe(addrs []vipctl.Address) []vipctl.Address {
+	if r.def.UsesBGP() {
 		return nil // a group announced by BGP has no LAN to probe
 	}
-	if g.advertiserHasSeenExternal() {
+	if r.advertiserHasSeenExternal() {
 		return nil
 	}
-	return g.vrrp.AddrsToProbe(g.def, addrs)
+	return r.AddrsToProbe(r.def, addrs)
 }
 
 // hasYielded reports whether this node has the lease and only VRRP routers outside the cluster keep
@@ -87,7 +106,7 @@ func (g *group) addrsToProbe(addrs []vipctl.Address) []vipctl.Address {
 // reassign the group. Another owner would yield too, or might not receive the adverts that this
 // node receives.
 func (g *group) hasYielded() bool {
-	if g.lifecycle.phase != waiting || g.vrrpBlockReason() == "" {
+	if g.lifecycle.phase != waiting || g.vrrp.blockReason() == "" {
 		return false
 	}
 	_, ok := g.lease.allowedDeadline()
@@ -119,4 +138,24 @@ func (gs *Groups) RefreshClusterAdvertSources() {
 			g.routerView().RetractOwnAdverts()
 		}
 	}
+}
+
+// wakeWhenUnblocked schedules the group for when time alone can end the block that blockReason names.
+func (r *groupRouters) wakeWhenUnblocked() {
+	r.wakeIfFuture(r.ListenUntil)
+	r.wakeIfFuture(r.BackoffUntil)
+	for _, a := range r.advertisers {
+		r.wakeIfFuture(a.ListenUntil)
+		r.wakeIfFuture(a.ExternalActiveUntil())
+	}
+}
+
+// lastExternalAdvertAt returns when a router outside the cluster last advertised the VIPs of the
+// group or of one of its advertisers, or zero if none has.
+func (r *groupRouters) lastExternalAdvertAt() election.Instant {
+	at := r.ExternalAdvertAt
+	for _, a := range r.advertisers {
+		at = max(at, a.ExternalAdvertAt)
+	}
+	return at
 }

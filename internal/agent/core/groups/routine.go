@@ -23,14 +23,14 @@ func (g *group) isRoutine() bool {
 	if g.lifecycle.dirty || !g.groups.PreviousRun.Done || !g.isSettled() {
 		return false
 	}
-	dependsOnVRRP := g.def.VRRP.ID != 0 || len(g.advertisers) > 0
+	dependsOnVRRP := g.def.VRRP.ID != 0 || len(g.vrrp.advertisers) > 0
 	if dependsOnVRRP || g.def.UsesBGP() || g.hasBeforeActive() || len(g.ownerOnlyChecks()) > 0 {
 		return false
 	}
 	if holdsOnQuorumLoss(g.def) || len(g.installed.leaving.Addrs) > 0 || len(g.lifecycle.relay.addrs) > 0 {
 		return false
 	}
-	return !g.mayHaveOtherRole() && g.computeReport() == g.routineReport()
+	return !g.health.mayHaveOtherRole() && g.computeReport() == g.routineReport()
 }
 
 // routineReport returns the report of a routine group.

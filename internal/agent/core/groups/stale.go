@@ -28,10 +28,7 @@ type takeover struct {
 // noteFenceOpened must be called before the lease for the current assignment counts as confirmed.
 func (g *group) noteFenceOpened() {
 	g.takeover.openedAt = g.shared.Now
-	advertAt := g.vrrp.ExternalAdvertAt
-	for _, a := range g.advertisers {
-		advertAt = max(advertAt, a.vrrp.ExternalAdvertAt)
-	}
+	advertAt := g.vrrp.lastExternalAdvertAt()
 	byRouter := advertAt != 0 && advertAt >= g.takeover.servedUntil
 	servedEpoch := max(g.lifecycle.confirmedEpoch, g.takeover.inheritedEpoch)
 	byNode := !g.shared.Standalone && g.hadOtherOwnerSince(servedEpoch)

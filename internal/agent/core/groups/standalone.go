@@ -17,12 +17,12 @@ import (
 // advertPriority returns the priority for the group's adverts: the configured one, adjusted in
 // standalone mode by the weights of health checks and tracked interfaces. RFC 9568, section 6.1,
 // allows 1 to 254 and reserves 255 for the address owner, whose priority is never adjusted.
-func (g *group) advertPriority() vrrpcompat.Priority {
-	p := vrrpcompat.Priority(g.def.VRRP.Priority)
-	if !g.shared.Standalone || p == vrrpcompat.PriorityOwner {
+func (r *groupRouters) advertPriority() vrrpcompat.Priority {
+	p := vrrpcompat.Priority(r.def.VRRP.Priority)
+	if !r.shared.Standalone || p == vrrpcompat.PriorityOwner {
 		return p
 	}
-	return vrrpcompat.Priority(min(max(int(p)+g.healthStatus().priorityAdjustment, 1), int(vrrpcompat.PriorityOwner)-1))
+	return vrrpcompat.Priority(min(max(int(p)+r.health.status().priorityAdjustment, 1), int(vrrpcompat.PriorityOwner)-1))
 }
 
 // prepareFinalAdverts decides which VRRP adverts to send after this node stops serving the group.
@@ -30,7 +30,7 @@ func (g *group) advertPriority() vrrpcompat.Priority {
 func (g *group) prepareFinalAdverts() {
 	if g.shared.Standalone {
 		g.routerView().RestartActive()
-	} else if g.def.VRRP.ID != 0 && g.vrrpBlockReason() == "" && g.isLastHolder() {
+	} else if g.def.VRRP.ID != 0 && g.vrrp.blockReason() == "" && g.isLastHolder() {
 		g.announcers.Adverts.Resign(g.installed.bound)
 	}
 }
@@ -59,7 +59,7 @@ func (g *group) adjustStandaloneStatus(v *nodestatus.VIPStatus) {
 	if g.vrrp.Cause != 0 {
 		v.Reason = g.vrrp.Cause.String()
 	}
-	isBackup := g.vrrpBlockReason() == strings.ToLower(vrrpcompat.Backup.String()) || len(v.OtherRole) > 0 && !v.Failing
+	isBackup := g.vrrp.blockReason() == strings.ToLower(vrrpcompat.Backup.String()) || len(v.OtherRole) > 0 && !v.Failing
 	if v.State == nodestatus.GroupWaiting && isBackup {
 		v.State = nodestatus.GroupBackup
 	}

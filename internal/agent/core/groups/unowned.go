@@ -35,7 +35,7 @@ type unownedServiceHost interface {
 	passesOwnerChecks() bool
 }
 
-func (g *group) isEligible() bool        { return g.ineligibleReason() == 0 }
+func (g *group) isEligible() bool        { return g.eligibility.ineligibleReason() == 0 }
 func (g *group) passesOwnerChecks() bool { return g.ownerChecks.allPass() }
 
 func (u *unownedService) isRunning() bool { return u.epoch != 0 }

@@ -1,0 +1,54 @@
+package groups
+
+import (
+	"net/netip"
+	"time"
+
+	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/internal/agent/core"
+)
+
+// A conflictWatch tracks whether a host outside the cluster uses one of the group's addresses.
+type conflictWatch struct {
+	*groupEnv
+
+	// isFree is true if no such host uses the addresses, either because a node of the cluster was seen
+	// to hold them or because a probe found no conflict. A takeover can then skip the probe.
+	isFree bool
+	conflict
+}
+
+// A conflict records that a probe found another host using one of the group's addresses.
+type conflict struct {
+	ongoing     bool // as far as is known, the other host still uses the address
+	addr        netip.Addr
+	mac         string
+	loggedEpoch uint64 // the assignment for which the conflict was logged
+}
+
+func (c *conflict) String() string { return c.addr.String() + " is at " + c.mac }
+
+// markFree lets the next takeover skip the probe, and requireProbe undoes that.
+func (c *conflictWatch) markFree()     { c.isFree = true }
+func (c *conflictWatch) requireProbe() { c.isFree = false }
+
+// clear forgets the conflict that the last probe found.
+func (c *conflictWatch) clear() { c.conflict = conflict{} }
+
+// record records that another host uses one of the group's addresses, and returns when to
+// probe again. Probes are repeated because that host might drop the address at any time, which
+// would leave the VIP unserved. The consequence argument is appended to the log message.
+func (c *conflictWatch) record(ev core.Probed, consequence string) election.Instant {
+	if c.loggedEpoch != c.lifecycle.epoch {
+		c.LogForGroup(core.Error, "address conflict: another host is using the VIP; "+consequence, "address", ev.Addr,
+			"mac", ev.MAC)
+	}
+	c.conflict = conflict{true, ev.Addr, ev.MAC, c.lifecycle.epoch}
+	cost := time.Duration(0)
+	for _, o := range c.groups.table.byName {
+		if o.conflict.ongoing {
+			cost += reprobeDelayPerGroup
+		}
+	}
+	return c.shared.Now.Add(min(max(minReprobeDelay, cost), conflictBackoff))
+}

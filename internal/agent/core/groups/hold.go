@@ -1,0 +1,65 @@
+package groups
+
+import (
+	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/util/slicesx"
+)
+
+// This file decides whether this node should try to hold a group.
+
+// shouldHold reports whether this node should try to hold the group. If not, the string gives the
+// reason.
+func (g *group) shouldHold() (string, bool) {
+	switch {
+	case g.lifecycle.deleted:
+		return nodestatus.ReasonDeleted, false
+	case !g.isOwner():
+		return g.assignment().Reason.String(), false
+	case g.mayBeHeldElsewhere():
+		return "held-on", false
+	case !g.groups.isCleanupDone():
+		return "starting", false
+	case g.lifecycle.isStale() && !g.isAwaitingNextOwner():
+		return "stale", false
+	case g.shared.ReleasingAll:
+		return "shutdown", false
+	case g.backoff.blocksStart():
+		return fsm.ReasonStartFailed.String(), false
+	}
+	if u := g.eligibility.ineligibleReason(); u != 0 && u != election.UnfitConflict {
+		return u.String(), false
+	}
+	// In standalone mode no leader reassigns the group, so this host releases it.
+	if g.shared.Standalone && len(g.eligibility.failingReasons()) > 0 {
+		return election.UnfitCheckFailed.String(), false
+	}
+	return "", true
+}
+
+// isAwaitingNextOwner reports whether this node should keep serving a group after a voter has said
+// that it was reassigned. The node does so until it learns who the new owner is, which it must know
+// to keep its established connections alive. This is safe while a majority has confirmed the lease,
+// because the voters make the new owner wait until that lease expires, unless this host's clock has
+// stood still.
+func (g *group) isAwaitingNextOwner() bool {
+	confirmed := g.lease.unconfirmedSince == 0 && !g.groups.suspectsStoppedClock()
+	return g.lifecycle.isOpen() && g.def.KeepFor > 0 && confirmed
+}
+
+// mayBeHeldElsewhere reports whether another node might still serve one of the group's addresses
+// without a quorum (on_quorum_loss: hold). If this node already serves the group, addresses that
+// have yet to be added are ignored.
+func (g *group) mayBeHeldElsewhere() bool {
+	if !g.lifecycle.isOpen() {
+		return len(g.lease.heldElsewhere) > 0
+	}
+	return g.lease.anyHeldElsewhere(slicesx.Difference(g.installed.bound, g.installed.joining.addrs))
+}
+
+// isCleanupDone reports whether all stale state of the previous run is gone from the host, apart
+// from the VIPs that this process continues to serve. Until then this node requests no leases.
+//
+//quorate:rule cleanup-before-first-renewal
+func (gs *Groups) isCleanupDone() bool { return gs.PreviousRun.Done }
