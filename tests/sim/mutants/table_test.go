@@ -230,7 +230,7 @@ var mutants = []mutant{
 	{rule: "result-matches-request", body: `return 1`},
 	{rule: "write-fence-before-adding", body: `
 		g.shared.Emit(
-			g.ensureRequest(addrs, gen),
+			g.installed.ensureRequest(addrs, gen),
 			core.SetFence{Group: g.def.Name, Addrs: core.PlainAddrs(addrs), Until: g.lifecycle.deadline},
 		)`},
 	{rule: "no-address-without-fence", body: `return false`},
@@ -257,7 +257,7 @@ var mutants = []mutant{
 	},
 	{
 		rule: "limit-handover-time",
-		body: `return g.handover.closeAt != 0`,
+		body: `return h.isStarted()`,
 		test: "./internal/agent/core/groups TestHandoverIsBounded",
 	},
 	{rule: "end-relay-before-exit", body: `return l.phase != idle`, test: "./tests/sim TestStories/connections-stay"},

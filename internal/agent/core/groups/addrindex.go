@@ -19,7 +19,7 @@ func (t *groupTable) groupsWithAddr(addr netip.Addr) []*group {
 		for _, g := range t.all() {
 			t.indexAddrs(g, g.def.ScopedAddrs())
 			t.indexAddrs(g, core.ZonedAddrs(g.installed.bound))
-			t.indexAddrs(g, core.ZonedAddrs(g.installed.leaving.Addrs))
+			t.indexAddrs(g, core.ZonedAddrs(g.change.leaving.Addrs))
 		}
 	}
 	return t.byAddr[addr]
@@ -57,7 +57,7 @@ func (t *groupTable) checkIndexed(g *group) error {
 	if t.byAddr == nil {
 		return nil
 	}
-	for _, addrs := range [][]vipctl.Address{g.installed.bound, g.installed.leaving.Addrs} {
+	for _, addrs := range [][]vipctl.Address{g.installed.bound, g.change.leaving.Addrs} {
 		for _, p := range addrs {
 			if addr := p.Prefix.Addr(); !fsm.IsIPv6LinkLocal(addr) && !slices.Contains(t.byAddr[addr], g) {
 				return fmt.Errorf("group %s has %s on this host, but the index of addresses does not list it", g.name, addr)

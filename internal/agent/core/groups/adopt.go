@@ -15,13 +15,13 @@ func (gs *Groups) onCleanupDone() {
 	for _, g := range gs.table.all() {
 		g.MarkDirty()
 		if g.isOwner() {
-			g.takeover.inheritedEpoch = g.lifecycle.epoch
+			g.takeover.inheritAssignment()
 		}
 		if leftovers := inherited[g.name]; len(leftovers) > 0 {
 			g.adopt(leftovers)
 		} else {
 			g.lifecycle.enterPhase(closing, gs.shared.Now)
-			g.installed.removal = removal{goneAt: gs.shared.Now}
+			g.installed.markCleanedUp()
 		}
 	}
 }
@@ -35,18 +35,17 @@ func (g *group) adopt(leftovers []core.InheritedAddr) {
 	for _, l := range leftovers {
 		addrs = append(addrs, l.Addr)
 	}
-	g.markInstalling(addrs)
+	g.installed.markInherited(addrs)
 	g.groups.table.byAddr = nil
-	g.installed.inherited = true
-	g.reconcile.nextRefreshAt = g.shared.Now.Add(refreshInterval)
+	g.reconcile.scheduleRefresh(g.shared.Now)
 	g.conflict.markFree()
 	if !g.resolved.known || !core.InheritedInPlace(g.resolved.addrs, leftovers) {
 		g.closeGroup("device-changed")
 		return
 	}
-	g.installed.bound = g.resolved.addrs
+	g.installed.setBound(g.resolved.addrs)
 	g.shared.RenewSoon()
 	g.LogForGroup(core.Info, "adopted addresses from previous run", "epoch", g.lifecycle.epoch,
 		"addresses", core.PlainAddrs(g.installed.bound), "left", g.lifecycle.deadline.Sub(g.shared.Now))
-	g.refresh()
+	g.installed.refresh()
 }

@@ -57,6 +57,6 @@ func (g *group) subtractLostTime(lost time.Duration) {
 	g.MarkDirty()
 	g.lifecycle.deadline = max(g.lifecycle.deadline.Add(-lost), g.shared.Now)
 	if g.lifecycle.deadline > g.shared.Now { // otherwise the group is closed in this step
-		g.writeDeadline(g.installed.bound)
+		g.fence.writeDeadline(g.installed.bound)
 	}
 }

@@ -1,6 +1,12 @@
 package groups
 
-import "github.com/quorate/quorate/fsm"
+import (
+	"slices"
+
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/util/slicesx"
+)
 
 // MarkAllGroupsDirty schedules every group's state machine to run before the processing of the
 // current event ends.
@@ -51,4 +57,84 @@ func (gs *Groups) OnAssignmentsApplied() {
 		g.applyAssignment()
 	}
 	gs.updateVerifications()
+}
+
+// changeAddresses applies a group definition with different addresses or interfaces. If possible,
+// the remaining addresses are served throughout. Otherwise this node stops serving the whole group,
+// and probes the new addresses for conflicts before it resumes.
+func (g *group) changeAddresses(def fsm.Group) {
+	stay, removed := core.PartitionAddrs(g.installed.bound, def)
+	settingsChanged := len(slicesx.Difference(stay, g.installed.bound)) > 0
+	if g.change.isPossible(def, removed) {
+		g.change.begin(def, stay, removed)
+	} else {
+		g.closeGroup(fsm.ReasonConfigChanged.String())
+		g.conflict.requireProbe()
+		g.vrrp.discardRouters()
+		// The running conflict probe checks the group's old addresses, not the new ones.
+		if g.lifecycle.phase == probing {
+			g.lifecycle.setPhase(waiting)
+		}
+	}
+	g.resolved.invalidate()
+	*g.def = def
+	if g.lifecycle.isOpen() {
+		routesChanged := g.installed.syncRoutesAndRules(g.installed.bound)
+		if routesChanged || settingsChanged {
+			g.installed.refresh()
+		}
+	}
+	g.resolved.request()
+}
+
+// updateDefinition applies a definition that leaves the addresses and interfaces unchanged. It
+// updates the routes and rules, and the virtual routers if their settings differ.
+func (g *group) updateDefinition(def fsm.Group) {
+	same := core.SameVRRP(g.def.VRRP, def.VRRP) && g.def.Preempt == def.Preempt &&
+		slices.Equal(g.def.VRRPAddrs(), def.VRRPAddrs())
+	*g.def = def
+	if g.lifecycle.isOpen() {
+		if changed := g.installed.syncRoutesAndRules(g.change.servedAddrs()); changed {
+			g.installed.refresh()
+		}
+	}
+	if same {
+		return
+	}
+	if g.resolved.known {
+		g.routerView().Configure(g.resolved.addrs)
+	}
+	g.resolved.request()
+}
+
+// advanceAddressChange completes the removal of addresses that have left an active group. It probes
+// and then installs those that were added, with the same deadline as the others.
+func (g *group) advanceAddressChange() {
+	g.change.advanceLeaving()
+	at, ok := g.change.joinAt()
+	if !ok {
+		return
+	}
+	if g.shared.Now < at {
+		g.WakeAt(at)
+		return
+	}
+	if !g.change.isJoinLeased() || g.isAddressInUse() {
+		return
+	}
+	if probing := g.change.probeIfNeeded(); !probing {
+		g.writeFenceThenInstall(g.change.markInstalling())
+	}
+}
+
+// onJoinResult handles the result of installing addresses that were added to a group while this
+// node serves it. If the kernel rejected one of them, the node stops serving the whole group, as
+// after a failed initial installation.
+func (g *group) onJoinResult(ev core.EnsureResult) {
+	g.MarkDirty()
+	if ev.Err != nil {
+		g.onInstallError(ev.Err)
+		return
+	}
+	g.change.onJoined()
 }

@@ -49,7 +49,7 @@ func (g *group) recordServiceEnd() {
 	end := history.ServiceEnd{
 		Epoch:             g.lifecycle.confirmedEpoch,
 		Deadline:          g.lifecycle.deadline,
-		DeadlineWrittenAt: g.lifecycle.deadlineWrittenAt,
+		DeadlineWrittenAt: g.fence.writtenAt,
 		ReachableUntil:    g.groups.LANs.ReachableUntil(g.name),
 		InstalledUntil:    g.shared.Now,
 	}
@@ -58,7 +58,7 @@ func (g *group) recordServiceEnd() {
 	}
 	servedUntil := g.history.OnServiceEnded(end)
 	if feature.MeasuredOutages.In(g.shared.State.Level) {
-		g.lease.servedUntil = servedUntil
+		g.lease.onServiceEnded(servedUntil)
 	}
 }
 

@@ -4,7 +4,6 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/nodestatus"
-	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 // This file decides whether this node should try to hold a group.
@@ -55,7 +54,7 @@ func (g *group) mayBeHeldElsewhere() bool {
 	if !g.lifecycle.isOpen() {
 		return len(g.lease.heldElsewhere) > 0
 	}
-	return g.lease.anyHeldElsewhere(slicesx.Difference(g.installed.bound, g.installed.joining.addrs))
+	return g.lease.anyHeldElsewhere(g.change.servedAddrs())
 }
 
 // isCleanupDone reports whether all stale state of the previous run is gone from the host, apart

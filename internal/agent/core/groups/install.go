@@ -3,6 +3,7 @@ package groups
 import (
 	"net/netip"
 	"slices"
+	"time"
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
@@ -10,9 +11,12 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// An installState lists the resources that a group has, or may have, installed on this host. All of
+// An installation lists the resources that a group has, or may have, installed on this host. All of
 // them must be removed before the group is released.
-type installState struct {
+type installation struct {
+	*groupEnv
+	resolved *linkResolution
+
 	// bound lists the addresses with the interfaces on which they were installed, even if a later
 	// lookup has chosen other interfaces for them. Addresses that are being added to the group are
 	// listed as soon as their installation is requested.
@@ -26,47 +30,66 @@ type installState struct {
 	gen       uint64
 	inherited bool // the resources were installed by the previous run
 
-	// Resources installed in advance of a takeover, while waiting for the lease.
-	prestaged prestageState
-	// The Raft log index of the last owner assignment for which this host installed the group's
-	// resources ahead of the takeover.
-	prestagedEpoch uint64
-	joining        joinState // active phase: addresses being added to the group
-	leaving        removal   // active phase: addresses being removed from the group
 	// The removal of all of the group's resources, after this node has stopped serving it.
 	removal removal
 }
 
-// markInstalling records that the group's addresses, routes and rules are being installed. It gives
-// the request a new generation number, so that results of earlier requests are ignored.
-func (g *group) markInstalling(addrs []vipctl.Address) {
-	g.installed.gen = g.shared.NextGen()
-	g.installed.bound = addrs
-	g.installed.routesAndRules = routesAndRulesFor(g.def, g.resolved.addrs)
+// markInstalling records that the group's addresses, routes and rules are being installed.
+func (in *installation) markInstalling(addrs []vipctl.Address) {
+	in.nextGen()
+	in.bound = addrs
+	in.routesAndRules = routesAndRulesFor(in.def, in.resolved.addrs)
+}
+
+// markInherited is like markInstalling for addresses that the daemon's previous run has installed.
+func (in *installation) markInherited(addrs []vipctl.Address) {
+	in.markInstalling(addrs)
+	in.inherited = true
+}
+
+func (in *installation) setBound(addrs []vipctl.Address) { in.bound = addrs }
+
+// nextGen returns the number for a new request, so that results of earlier requests are ignored.
+func (in *installation) nextGen() uint64 {
+	in.gen = in.shared.NextGen()
+	return in.gen
+}
+
+// beginRemoval records addrs and all routes and rules as due for removal. The other arguments say
+// what happens to the connections; see removal.
+func (in *installation) beginRemoval(addrs []vipctl.Address, resetConns bool, keepConnsFor time.Duration) {
+	routesAndRules := in.excludeUsedByOthers(slices.Concat(in.routesAndRules, in.obsoleteRoutesAndRules))
+	in.removal = removal{
+		Resources:    core.Resources{Addrs: addrs, RoutesAndRules: routesAndRules},
+		gen:          in.nextGen(),
+		resetConns:   resetConns,
+		keepConnsFor: keepConnsFor,
+		routed:       in.def.UsesBGP(),
+	}
+	in.bound = addrs
+	in.routesAndRules = nil
+	in.obsoleteRoutesAndRules = nil
+	in.inherited = false
+}
+
+// markCleanedUp records that the startup cleanup has just removed all resources of the group.
+func (in *installation) markCleanedUp() { in.removal = removal{goneAt: in.shared.Now} }
+
+// forgetObsolete records that obsolete routes and rules have been removed from the host.
+func (in *installation) forgetObsolete(removed []core.RouteOrRule) {
+	in.obsoleteRoutesAndRules = slicesx.Difference(in.obsoleteRoutesAndRules, removed)
 }
 
 // ensureRequest returns a request to install the given addresses together with the group's routes
 // and rules.
-func (g *group) ensureRequest(addrs []vipctl.Address, gen uint64) core.Ensure {
+func (in *installation) ensureRequest(addrs []vipctl.Address, gen uint64) core.Ensure {
 	return core.Ensure{
-		Group:     g.name,
+		Group:     in.name,
 		Gen:       gen,
-		Resources: core.Resources{Addrs: addrs, RoutesAndRules: g.installed.routesAndRules},
-		Until:     g.lifecycle.deadline,
-		RelayFor:  g.def.KeepFor,
+		Resources: core.Resources{Addrs: addrs, RoutesAndRules: in.routesAndRules},
+		Until:     in.lifecycle.deadline,
+		RelayFor:  in.def.KeepFor,
 	}
-}
-
-// FilterPresent returns those of addrs that are installed for the group, excluding any that are
-// still being added or are being removed.
-func (g *group) FilterPresent(addrs []vipctl.Address) []vipctl.Address {
-	bound := g.installed.bound
-	joining := g.installed.joining.addrs
-	sameSlice := len(addrs) > 0 && len(addrs) == len(bound) && &addrs[0] == &bound[0]
-	if sameSlice && len(joining) == 0 {
-		return addrs
-	}
-	return slicesx.Difference(addrs, slices.Concat(slicesx.Difference(addrs, bound), joining))
 }
 
 // routesAndRulesFor returns the group's routes and rules that can be installed along with addrs. A
@@ -82,20 +105,20 @@ func routesAndRulesFor(def *fsm.Group, addrs []vipctl.Address) []core.RouteOrRul
 // syncRoutesAndRules updates the routes and rules of a group that this node is serving, to match
 // the group's configuration. It reports whether they have changed, in which case the caller must
 // apply them to the host.
-func (g *group) syncRoutesAndRules(addrs []vipctl.Address) bool {
-	want := slices.DeleteFunc(routesAndRulesFor(g.def, addrs), func(c core.RouteOrRule) bool {
+func (in *installation) syncRoutesAndRules(addrs []vipctl.Address) bool {
+	want := slices.DeleteFunc(routesAndRulesFor(in.def, addrs), func(c core.RouteOrRule) bool {
 		// A route that is already installed reaches its next hop without the new VIP.
-		return awaitsSubnet(c, g.def, addrs) && !slices.Contains(g.installed.routesAndRules, c)
+		return awaitsSubnet(c, in.def, addrs) && !slices.Contains(in.routesAndRules, c)
 	})
-	if slices.Equal(g.installed.routesAndRules, want) {
+	if slices.Equal(in.routesAndRules, want) {
 		return false
 	}
 	// Routes and rules that are no longer wanted are removed by the next call to refresh.
-	obsolete := g.excludeUsedByOthers(slicesx.Difference(g.installed.routesAndRules, want))
-	obsolete = slices.Concat(g.installed.obsoleteRoutesAndRules, obsolete)
-	g.installed.obsoleteRoutesAndRules = slices.Concat(slicesx.Difference(obsolete, want),
-		displacedRules(g.installed.routesAndRules, want))
-	g.installed.routesAndRules = want
+	obsolete := in.excludeUsedByOthers(slicesx.Difference(in.routesAndRules, want))
+	obsolete = slices.Concat(in.obsoleteRoutesAndRules, obsolete)
+	in.obsoleteRoutesAndRules = slices.Concat(slicesx.Difference(obsolete, want),
+		displacedRules(in.routesAndRules, want))
+	in.routesAndRules = want
 	return true
 }
 
@@ -134,14 +157,25 @@ func displacedRules(installed, want []core.RouteOrRule) (displaced []core.RouteO
 // excludeUsedByOthers returns items without the routes and rules that are now used by another group
 // which this host serves or has installed in advance. A configuration change can move them from one
 // group to another.
-func (g *group) excludeUsedByOthers(items []core.RouteOrRule) []core.RouteOrRule {
+func (in *installation) excludeUsedByOthers(items []core.RouteOrRule) []core.RouteOrRule {
 	if len(items) == 0 {
 		return nil
 	}
-	for _, o := range g.groups.table.byName {
-		if o != g && (o.lifecycle.isOpen() || o.installed.prestaged.gen != 0) {
+	for _, o := range in.groups.table.byName {
+		if &o.installed != in && (o.lifecycle.isOpen() || o.prestage.isStarted()) {
 			items = slicesx.Difference(items, core.RoutesAndRules(o.def))
 		}
 	}
 	return items
+}
+
+// refresh reinstalls the group's current resources with new address lifetimes, and removes its
+// obsolete routes and rules.
+func (in *installation) refresh() {
+	if in.lifecycle.phase == preparing { // nothing is installed yet
+		return
+	}
+	req := in.ensureRequest(in.bound, in.gen)
+	req.Remove.RoutesAndRules = in.obsoleteRoutesAndRules
+	in.shared.Emit(req)
 }

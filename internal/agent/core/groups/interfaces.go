@@ -99,6 +99,6 @@ func (gs *Groups) onResolved(ev core.LinksResolved) {
 	oldRouters := g.vrrp.Routers
 	g.routerView().Configure(g.resolved.addrs)
 	if g.lifecycle.isOpen() {
-		g.planJoin(oldRouters)
+		g.change.planJoin(oldRouters)
 	}
 }

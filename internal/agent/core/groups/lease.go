@@ -248,6 +248,9 @@ func (l *groupLease) release() {
 	l.groups.pendingReleases = append(l.groups.pendingReleases, l)
 }
 
+// onServiceEnded records until when clients were served, which the next release tells the voters.
+func (l *groupLease) onServiceEnded(servedUntil election.Instant) { l.servedUntil = servedUntil }
+
 // invalidateReplies discards the replies to all renewals sent so far, including replies that have
 // yet to arrive.
 func (l *groupLease) invalidateReplies() {

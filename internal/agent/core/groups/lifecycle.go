@@ -33,9 +33,6 @@ type lifecycle struct {
 	// deadline is the lease deadline last written to the fence. It is zero unless the group is
 	// open.
 	deadline election.Instant
-	// deadlineWrittenAt is when the deadline was last written, or zero if the previous run wrote
-	// it.
-	deadlineWrittenAt election.Instant
 	// epoch is the Raft log index of the group's latest assignment that this node has applied.
 	epoch uint64
 	// confirmedEpoch is the latest epoch for which a majority confirmed this node's lease. It lags
@@ -45,8 +42,7 @@ type lifecycle struct {
 	// that this node has not applied yet, and the node stops requesting a lease for the stale one.
 	staleEpoch uint64
 
-	// Connections that continue here after a move, forwarded by the new owner.
-	relay      relayState
+	isRelayed  bool // connections continue here after a move; only relay.setKept writes this
 	deleted    bool // the group is no longer in the configuration
 	dirty      bool // the group's state machine must run before the current step ends
 	extendable bool // a reply may allow a later deadline; see group.extendRoutine
@@ -73,7 +69,7 @@ func (l *lifecycle) invalidateChunk() {
 // them from other hosts, and the process removes the fence on exit if no group is present.
 //
 //quorate:rule end-relay-before-exit
-func (l *lifecycle) isPresent() bool { return l.phase != idle || len(l.relay.addrs) > 0 }
+func (l *lifecycle) isPresent() bool { return l.phase != idle || l.isRelayed }
 
 // isOpen reports whether the fence might be passing the group's traffic.
 func (l *lifecycle) isOpen() bool {
@@ -97,7 +93,6 @@ func (l *lifecycle) setPhase(p phase) {
 // allowed and the addresses are being installed.
 func (l *lifecycle) openUntil(deadline election.Instant) {
 	l.deadline = deadline
-	l.deadlineWrittenAt = 0
 	l.setPhase(binding)
 }
 

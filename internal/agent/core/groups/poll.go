@@ -46,7 +46,7 @@ func (g *group) isSettled() bool {
 		confirmed := l.confirmedEpoch == l.epoch && !l.isStale() && g.lease.unconfirmedSince == 0
 		return confirmed && !g.handover.isStarted()
 	case idle:
-		hasLeftovers := l.deleted || len(l.relay.addrs) > 0 || g.history.NeedsUpdate() || g.unowned.isRunning()
+		hasLeftovers := l.deleted || g.relay.isActive() || g.history.NeedsUpdate() || g.unowned.isRunning()
 		return !hasLeftovers && g.hooks.state != nodestatus.GroupFault && !g.isOwner()
 	}
 	return false

@@ -16,8 +16,8 @@ import (
 func (g *group) beginPreparing() {
 	g.lifecycle.setPhase(preparing)
 	g.start.begin(g.backoff.isDownSinceStartFailed())
-	g.markInstalling(g.resolved.addrs)
-	g.writeDeadline(g.installed.bound)
+	g.installed.markInstalling(g.resolved.addrs)
+	g.fence.writeDeadline(g.installed.bound)
 	g.holdOffExternalRouters()
 	g.MarkDirty()
 }

@@ -2,14 +2,14 @@ package groups
 
 import (
 	"slices"
+	"time"
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
-	"github.com/quorate/quorate/vipctl"
 )
 
-// A prestageState describes a group that is prestaged: its addresses are installed in advance,
+// A prestage describes a group that is prestaged: its addresses are installed in advance,
 // while the voters still make this node wait out the previous owner's lease and grace period. The
 // fence blocks the addresses meanwhile. When the wait ends, a single fence write unblocks the whole
 // group, even if it has a thousand addresses.
@@ -17,7 +17,10 @@ import (
 // While the addresses are installed, packets that this host sends to them are delivered locally. A
 // group is therefore prestaged only after the previous owner's lease has expired, when no node can
 // be serving it. See election.LeaseRecordMargin.
-type prestageState struct {
+type prestage struct {
+	*groupEnv
+	lease *groupLease
+
 	// ID of the core.Ensure request that installs the VIPs in advance of a takeover; zero if there
 	// is none.
 	gen       uint64
@@ -25,45 +28,76 @@ type prestageState struct {
 	// When to remove the addresses that were installed ahead of a takeover, unless the takeover is
 	// done or imminent by then.
 	until election.Instant
+	// lastEpoch is the last assignment for which the group was prestaged.
+	lastEpoch uint64
 }
 
-// maybePrestage installs the group's addresses in advance, with their traffic blocked, if the
-// voters' replies show that this node's lease is about to start. If the previous owner was lost,
-// maybePrestage does not wait for replies, because the leader has already waited for that owner's
-// lease to expire.
+func (p *prestage) isStarted() bool { return p.gen != 0 }
+
+// margin returns how long before the start of this node's lease the previous owner's has expired.
+func (p *prestage) margin() time.Duration {
+	return election.LeaseRecordMargin(p.shared.Lease, p.shared.Grace)
+}
+
+// beginAt returns from when the group may be prestaged, or false if that is not known yet. It follows
+// from the voters' replies. If the previous owner was lost, no replies are needed, because the leader
+// has already waited for that owner's lease to expire.
 //
 // Installing without replies happens only once per assignment, because the voters might have
 // recorded a longer lease. It is also skipped if this node has already served the group under this
 // assignment, because a new owner might then be about to start.
+func (p *prestage) beginAt() (election.Instant, bool) {
+	if start, known := p.lease.earliestStart(); known {
+		return start.Add(-p.margin()), true
+	}
+	isFirstAttempt := p.lastEpoch != p.lifecycle.epoch && p.lifecycle.confirmedEpoch != p.lifecycle.epoch
+	return p.shared.Now, p.assignment().Reason == fsm.ReasonLost && isFirstAttempt
+}
+
+// begin records that the request with the given number installs the addresses.
+func (p *prestage) begin(gen uint64) {
+	p.gen = gen
+	p.installed = false
+	// Keep the addresses for one extra RenewInterval, so that a lost lease renewal can be repeated.
+	p.until = p.shared.Now.Add(p.margin() + p.shared.RenewInterval)
+	p.lastEpoch = p.lifecycle.epoch
+	p.WakeAt(p.until)
+}
+
+func (p *prestage) onInstalled() { p.installed = true }
+
+// isLeaseExpected reports whether this node's lease may still start soon.
+func (p *prestage) isLeaseExpected() bool {
+	start, known := p.lease.earliestStart()
+	return p.shared.Now < p.until || known && start.Sub(p.shared.Now) <= p.margin()
+}
+
+// end is called when the group becomes active, or its addresses are removed again.
+func (p *prestage) end() {
+	p.gen = 0
+	p.installed = false
+	p.until = 0
+}
+
+// maybePrestage installs the group's addresses in advance, with their traffic blocked, if this node's
+// lease is about to start.
 func (g *group) maybePrestage() {
-	start, known := g.lease.earliestStart()
+	start, _ := g.lease.earliestStart()
 	g.WakeAt(start)
-	margin := election.LeaseRecordMargin(g.shared.Lease, g.shared.Grace)
-	from := start.Add(-margin)
-	ownerLost := g.assignment().Reason == fsm.ReasonLost && g.installed.prestagedEpoch != g.lifecycle.epoch &&
-		g.lifecycle.confirmedEpoch != g.lifecycle.epoch
-	if g.installed.prestaged.gen != 0 || g.isAddressInUse() || !g.canPrestage() {
+	from, known := g.prestage.beginAt()
+	if !known || g.prestage.isStarted() || g.isAddressInUse() || !g.canPrestage() {
 		return
 	}
-	if !known && !ownerLost {
+	if g.shared.Now < from {
+		g.WakeAt(from)
 		return
-	}
-	if known {
-		g.wakeIfFuture(from)
-		if g.shared.Now < from {
-			return
-		}
 	}
 	if admitted := g.groups.admitStart(g); !admitted {
 		return
 	}
 	// The group has no lease deadline yet, so install blocks the addresses before adding them.
 	g.install()
-	// Keep the addresses for one extra RenewInterval, so that a lost lease renewal can be repeated.
-	until := g.shared.Now.Add(margin + g.shared.RenewInterval)
-	g.installed.prestaged = prestageState{gen: g.installed.gen, until: until}
-	g.installed.prestagedEpoch = g.lifecycle.epoch
-	g.WakeAt(until)
+	g.prestage.begin(g.installed.gen)
 }
 
 // canPrestage reports whether the group's addresses can be installed in advance of a takeover. The
@@ -80,10 +114,7 @@ func (g *group) canPrestage() bool {
 // shouldStayPrestaged reports whether this node still expects to serve the group soon, with exactly
 // the resources that it installed in advance.
 func (g *group) shouldStayPrestaged() bool {
-	start, known := g.lease.earliestStart()
-	soon := g.shared.Now < g.installed.prestaged.until ||
-		known && start.Sub(g.shared.Now) <= election.LeaseRecordMargin(g.shared.Lease, g.shared.Grace)
-	if !soon || g.shared.Now < g.eligibility.fault.until {
+	if !g.prestage.isLeaseExpected() || g.shared.Now < g.eligibility.fault.until {
 		return false
 	}
 	if !g.resolved.known || !g.canPrestage() {
@@ -95,25 +126,8 @@ func (g *group) shouldStayPrestaged() bool {
 
 // cancelPrestage removes any resources that were installed in advance of a takeover.
 func (g *group) cancelPrestage() {
-	if g.installed.prestaged.gen != 0 {
+	if g.prestage.isStarted() {
 		g.LogForGroup(core.Debug, "takeover cancelled; removing the prestaged addresses", "epoch", g.lifecycle.epoch)
 		g.purge(g.installed.bound)
 	}
-}
-
-// UpcomingAddrs returns the group's addresses if this node is waiting only for the previous owner
-// before it starts serving them, and nil otherwise. It also returns nil once the wait has lasted a
-// whole lease: the previous owner then appears to be still serving, and clients should be routed
-// there.
-func (g *group) UpcomingAddrs() []vipctl.Address {
-	until := g.lifecycle.since.Add(g.shared.Lease)
-	_, wants := g.shouldHold()
-	if g.lifecycle.phase != waiting || !wants || g.shared.Now >= until {
-		return nil
-	}
-	if g.shared.Now < g.eligibility.fault.until || !g.resolved.known || g.isAddressInUse() || !g.canPrestage() {
-		return nil
-	}
-	g.WakeAt(until)
-	return g.resolved.addrs
 }

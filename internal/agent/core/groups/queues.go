@@ -1,9 +1,6 @@
 package groups
 
 import (
-	"slices"
-
-	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/vipctl"
 )
@@ -23,12 +20,12 @@ func (gs *Groups) UpdateQueueDelays() {
 	before := gs.GracePeriod()
 	for _, g := range gs.table.all() {
 		prev := g.lease.queueDelay
-		wait := g.maxQueueDelay(g.resolved.addrs, g.installed.bound, g.installed.leaving.Addrs)
+		wait := g.maxQueueDelay(g.resolved.addrs, g.installed.bound, g.change.leaving.Addrs)
 		moved := g.lease.setQueueDelay(wait)
 		// A longer queue delay shortens the lease deadline. If the new deadline has already passed,
 		// do not write it: the group is about to be released anyway.
 		if moved && g.lifecycle.deadline > gs.shared.Now {
-			g.writeDeadline(g.installed.bound)
+			g.fence.writeDeadline(g.installed.bound)
 		}
 		gs.hasSlowQueue = gs.hasSlowQueue || wait.For > 0
 		if wait != prev && g.lease.isQueueDelayTooLong() {
@@ -73,23 +70,6 @@ func (g *group) maxLinkQueueDelay(addrLists [][]vipctl.Address) (longest vipctl.
 	return longest
 }
 
-// watchQueuesFlush asks the host to report when the transmit queues have sent all frames from
-// before the addresses were blocked. It does nothing if the queues empty as fast as the interface
-// accepts frames.
-func (g *group) watchQueuesFlush(r *removal) {
-	if wait := g.lease.queueDelay.For; wait > election.GraceWithBPFFence {
-		var links []string
-		for _, p := range r.Addrs {
-			links = append(links, p.Link)
-		}
-		if g.def.UsesBGP() {
-			links = g.groups.queues.Links()
-		}
-		slices.Sort(links)
-		g.shared.Emit(core.DrainQueues{Group: g.name, Gen: r.gen, Links: slices.Compact(links), Timeout: wait})
-	}
-}
-
 // onQueuesFlushed records that the transmit queues have sent all frames that they held when the
 // addresses were blocked.
 func (gs *Groups) onQueuesFlushed(ev core.QueuesDrained) {
@@ -97,10 +77,6 @@ func (gs *Groups) onQueuesFlushed(ev core.QueuesDrained) {
 	if g == nil {
 		return
 	}
-	for _, r := range []*removal{&g.installed.removal, &g.installed.leaving} {
-		if r.gen == ev.Gen {
-			r.drainedAt = gs.shared.Now
-			g.MarkDirty()
-		}
-	}
+	g.installed.removal.onQueuesDrained(&g.groupEnv, ev)
+	g.change.leaving.onQueuesDrained(&g.groupEnv, ev)
 }

@@ -7,7 +7,6 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
-	"github.com/quorate/quorate/internal/util/slicesx"
 	"github.com/quorate/quorate/vipctl"
 )
 
@@ -31,13 +30,21 @@ type reconcileState struct {
 	repairCount   int              // how often missing resources were reinstalled
 }
 
+// scheduleRefresh is called when the addresses get a new lifetime.
+func (r *reconcileState) scheduleRefresh(now election.Instant) {
+	r.nextRefreshAt = now.Add(refreshInterval)
+}
+
+// onInstalled is called when the kernel has accepted the addresses.
+func (r *reconcileState) onInstalled(now election.Instant) { r.lastSuccessAt = now }
+
 // startRefreshIfDue reports whether the next reconciliation must refresh the address lifetimes. If
 // so, it also schedules the following refresh.
 func (r *reconcileState) startRefreshIfDue(now election.Instant) bool {
 	if now < r.nextRefreshAt {
 		return false
 	}
-	r.nextRefreshAt = now.Add(refreshInterval)
+	r.scheduleRefresh(now)
 	return true
 }
 
@@ -79,7 +86,7 @@ func (gs *Groups) reconcileIfDue() {
 			gs.reconciliation.activeGens[g.name] = g.installed.gen
 			renew := !gs.shared.LifetimeFence && g.reconcile.startRefreshIfDue(gs.shared.Now)
 			e.Want = append(e.Want, core.Desired{
-				Ensure:          g.ensureRequest(g.FilterPresent(g.installed.bound), g.installed.gen),
+				Ensure:          g.installed.ensureRequest(g.change.servedAddrs(), g.installed.gen),
 				RefreshLifetime: renew,
 			})
 		}
@@ -142,18 +149,18 @@ func (gs *Groups) onEnsureResult(ev core.EnsureResult) {
 		}
 	case g == nil, ev.Gen == 0:
 		// Nothing waits for this result; the next reconciliation checks the host.
-	case g.lifecycle.isOpen() && ev.Gen == g.installed.leaving.gen:
-		g.onRemovalResult(&g.installed.leaving, ev)
+	case g.lifecycle.isOpen() && ev.Gen == g.change.leaving.gen:
+		g.change.leaving.onResult(&g.groupEnv, ev)
 	case g.lifecycle.phase == closing && ev.Gen == g.installed.removal.gen:
-		g.onRemovalResult(&g.installed.removal, ev)
-	case g.lifecycle.phase == active && ev.Gen == g.installed.joining.gen:
+		g.onRemovalResult(ev)
+	case g.lifecycle.phase == active && ev.Gen == g.change.joining.gen:
 		g.onJoinResult(ev)
 	case ev.Gen != g.installed.gen:
 		// Outdated result: the group was released after this request, and its removal is already
 		// queued.
 	case g.lifecycle.phase == active:
 		g.onRefreshResult(ev)
-	case g.lifecycle.phase == binding, g.installed.prestaged.gen != 0:
+	case g.lifecycle.phase == binding, g.prestage.isStarted():
 		g.onInstallResult(ev)
 	}
 }
@@ -162,8 +169,7 @@ func (gs *Groups) onEnsureResult(ev core.EnsureResult) {
 // fails to keep the addresses installed, the group is released: this node cannot serve clients even
 // with a valid lease, and another node may be able to.
 func (g *group) onRefreshResult(ev core.EnsureResult) {
-	g.installed.obsoleteRoutesAndRules = slicesx.Difference(g.installed.obsoleteRoutesAndRules,
-		ev.Removed.RoutesAndRules)
+	g.installed.forgetObsolete(ev.Removed.RoutesAndRules)
 	canServe := g.reconcile.recordResult(g.shared.Now, ev)
 	switch {
 	case !canServe:
@@ -202,7 +208,7 @@ func (gs *Groups) removeOrphan(p vipctl.Address, activeGens map[string]uint64) {
 				"link", p.Link)
 			// Removing the duplicate may also remove the address from the correct interface, so
 			// reinstall the group in the same request.
-			req := g.ensureRequest(g.installed.bound, g.installed.gen)
+			req := g.installed.ensureRequest(g.installed.bound, g.installed.gen)
 			req.Remove.Addrs = []vipctl.Address{p}
 			gs.shared.Emit(req)
 			return
@@ -214,7 +220,7 @@ func (gs *Groups) removeOrphan(p vipctl.Address, activeGens map[string]uint64) {
 		// This node is serving the group, so the stray address is one that it has yet to add
 		// itself. Keep the address blocked until then.
 		if g.lifecycle.phase == active {
-			g.closeFence([]vipctl.Address{p})
+			g.fence.close([]vipctl.Address{p})
 			gs.shared.Emit(core.Ensure{Group: g.name, Remove: core.Resources{Addrs: []vipctl.Address{p}}})
 		} else {
 			g.purge([]vipctl.Address{p})
@@ -228,7 +234,7 @@ func (gs *Groups) removeOrphan(p vipctl.Address, activeGens map[string]uint64) {
 func (gs *Groups) isAddressManaged(addr vipctl.Address) bool {
 	matches := func(p vipctl.Address) bool { return p.SameAs(addr) }
 	for _, o := range gs.table.groupsWithVIP(addr.Prefix.Addr()) {
-		if slices.ContainsFunc(o.installed.bound, matches) || slices.ContainsFunc(o.installed.leaving.Addrs, matches) {
+		if slices.ContainsFunc(o.installed.bound, matches) || slices.ContainsFunc(o.change.leaving.Addrs, matches) {
 			return true
 		}
 		if o.lifecycle.phase == closing && slices.ContainsFunc(o.installed.removal.Addrs, matches) {
@@ -238,33 +244,12 @@ func (gs *Groups) isAddressManaged(addr vipctl.Address) bool {
 	return false
 }
 
-// purge blocks addrs in the fence and removes them from the host. They belong to a group that this
-// node does not hold.
-func (g *group) purge(addrs []vipctl.Address) {
-	g.installed.bound = addrs
-	g.beginRemoval()
-	g.MarkDirty()
-	g.closeFence(g.installed.bound)
-	g.requestRemoval(&g.installed.removal)
-}
-
-// refresh reinstalls the group's current resources with new address lifetimes, and removes its
-// obsolete routes and rules.
-func (g *group) refresh() {
-	if g.lifecycle.phase == preparing { // nothing is installed yet
-		return
-	}
-	req := g.ensureRequest(g.installed.bound, g.installed.gen)
-	req.Remove.RoutesAndRules = g.installed.obsoleteRoutesAndRules
-	g.shared.Emit(req)
-}
-
 // onAddressGone starts a reconciliation immediately if an address of an active group was removed
 // from the host.
 func (gs *Groups) onAddressGone(ev core.AddressRemoved) {
 	for _, g := range gs.table.groupsWithVIP(ev.Addr) {
 		if g.lifecycle.phase == active &&
-			slices.Contains(core.PlainAddrs(g.FilterPresent(g.installed.bound)), ev.Addr) {
+			slices.Contains(core.PlainAddrs(g.change.servedAddrs()), ev.Addr) {
 			gs.reconciliation.dueAt = 0
 			gs.reconcileIfDue()
 			return

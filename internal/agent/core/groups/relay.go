@@ -11,11 +11,26 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// A relayState tracks the VIPs whose established connections continue on this host after the group
-// has moved to another node (keep_connections). This host sends from those VIPs only to the new
+// A relay lets a group's connections outlast a move (keep_connections). On the previous owner it keeps
+// the connections, and on the new owner it has their packets forwarded.
+type relay struct {
+	*groupEnv
+	change   *addressChange
+	prestage *prestage
+	health   *groupHealth
+
+	kept keptConnections
+	// The nodes that might still have connections to the group's VIPs, newest first.
+	previousOwners []previousOwner
+	// How many connections that stayed here after a move this process has had to reset.
+	resetCount int
+}
+
+// keptConnections tracks the VIPs whose established connections continue on this host after the group
+// has moved to another node. This host sends from those VIPs only to the new
 // owner, which relays the packets, so to all other hosts it looks like any standby. The fence
 // enforces that restriction and must stay in place until the relay is confirmed to be removed.
-type relayState struct {
+type keptConnections struct {
 	// The VIPs that have moved away but still have connections on this host; empty if there are
 	// none.
 	addrs      []vipctl.Address
@@ -59,24 +74,24 @@ type previousOwner struct {
 
 // updatePreviousOwners reads from the replicated state which nodes might still have connections to
 // the group's VIPs.
-func (g *group) updatePreviousOwners() {
+func (r *relay) updatePreviousOwners() {
 	var owners []previousOwner
-	for _, o := range g.shared.State.PreviousOwners(g.name) {
-		owner := previousOwner{PreviousOwner: o, learnedAt: g.shared.Now}
-		for _, known := range g.previousOwners {
+	for _, o := range r.shared.State.PreviousOwners(r.name) {
+		owner := previousOwner{PreviousOwner: o, learnedAt: r.shared.Now}
+		for _, known := range r.previousOwners {
 			if known.Epoch == o.Epoch {
 				owner.learnedAt = known.learnedAt
 			}
 		}
 		owners = append(owners, owner)
 	}
-	g.previousOwners = owners
+	r.previousOwners = owners
 }
 
 // plannedMoveSource returns the previous owner that gave the group away in a planned move, or the
 // zero value if there is none.
-func (g *group) plannedMoveSource() previousOwner {
-	for _, o := range g.previousOwners {
+func (r *relay) plannedMoveSource() previousOwner {
+	for _, o := range r.previousOwners {
 		if !o.Lost {
 			return o
 		}
@@ -84,172 +99,190 @@ func (g *group) plannedMoveSource() previousOwner {
 	return previousOwner{}
 }
 
-// shouldRelayForPreviousOwner reports whether this host, which is about to start serving the
+// isNeededForPlannedMove reports whether this host, which is about to start serving the
 // group's VIPs, must forward packets to a previous owner that might still have established
 // connections.
-func (g *group) shouldRelayForPreviousOwner() bool {
-	if g.def.KeepFor <= 0 || !g.shared.IsRelayAvailable() || !g.shared.IsFenced() {
+func (r *relay) isNeededForPlannedMove() bool {
+	if r.def.KeepFor <= 0 || !r.shared.IsRelayAvailable() || !r.shared.IsFenced() {
 		return false
 	}
-	prev := g.plannedMoveSource()
-	return !prev.Node.IsZero() && prev.Node != g.shared.Self.ID && g.shared.Since(prev.learnedAt) < g.def.KeepFor
+	prev := r.plannedMoveSource()
+	return !prev.Node.IsZero() && prev.Node != r.shared.Self.ID && r.shared.Since(prev.learnedAt) < r.def.KeepFor
 }
 
 // canKeepConnections reports whether the group's connections can continue on this host after a
 // planned move, and logs the reason if keep_connections is set and they cannot. Keeping them
 // requires that the next owner can relay packets, that both nodes reach each other on the group's
 // LAN, and that the fence hides the connections from all other hosts.
-func (g *group) canKeepConnections() bool {
-	if g.def.KeepFor == 0 || g.plannedMoveSource().Node != g.shared.Self.ID {
+func (r *relay) canKeepConnections() bool {
+	if r.def.KeepFor == 0 || r.plannedMoveSource().Node != r.shared.Self.ID {
 		return false
 	}
-	next := g.assignment().Owner
+	next := r.assignment().Owner
 	obstacle := ""
-	switch p := g.shared.Peer(next); {
-	case g.canSendWithoutLease():
+	switch p := r.shared.Peer(next); {
+	case r.canSendWithoutLease():
 		obstacle = "this host may send from the group's VIPs without owning them (speaks_for, or a real server), " +
 			"so the LAN would see two owners"
-	case len(g.installed.leaving.Addrs) > 0:
+	case r.change.isRemoving():
 		// Open connections cannot be kept across this move. Addresses that were just deleted from
 		// the group are removed in the same request as the other VIPs, so their connections would
 		// be kept too.
 		obstacle = "a configuration change is still removing VIPs from the group"
 	case !p.Health.Relays:
 		obstacle = "the next owner cannot relay connections, " + relayRequirements
-	case !g.groups.LANs.SharesLANs(g.name, p):
+	case !r.groups.LANs.SharesLANs(r.name, p):
 		obstacle = "this node and the next owner do not reach each other on the group's LAN"
 	}
 	if obstacle != "" {
-		g.LogForGroup(core.Warn, "resetting open connections although the group has keep_connections",
-			"next", g.shared.NodeName(next), "reason", obstacle)
+		r.LogForGroup(core.Warn, "resetting open connections although the group has keep_connections",
+			"next", r.shared.NodeName(next), "reason", obstacle)
 	}
 	return obstacle == ""
 }
 
-// startRelay makes the closeGroup that follows keep the group's connections on this host.
-func (g *group) startRelay() {
-	g.lifecycle.relay = relayState{
-		addrs:      g.installed.bound,
-		startedAt:  g.shared.Now,
-		until:      g.shared.Now.Add(g.def.KeepFor),
-		nextPollAt: g.shared.Now.Add(firstRelayPollDelay),
+// start makes the closeGroup that follows keep the connections of addrs on this host.
+func (r *relay) start(addrs []vipctl.Address) {
+	r.setKept(keptConnections{
+		addrs:      addrs,
+		startedAt:  r.shared.Now,
+		until:      r.shared.Now.Add(r.def.KeepFor),
+		nextPollAt: r.shared.Now.Add(firstRelayPollDelay),
 		connCount:  1,
 		starting:   true,
-	}
-	g.LogForGroup(core.Info, "keeping open connections on this host; the next owner relays them", "for", g.def.KeepFor)
+	})
+	r.LogForGroup(core.Info, "keeping open connections on this host; the next owner relays them", "for", r.def.KeepFor)
 }
+
+func (r *relay) setKept(kept keptConnections) {
+	r.kept = kept
+	r.lifecycle.isRelayed = r.isActive()
+	r.lifecycle.invalidateChunk()
+}
+
+// isActive reports whether this host keeps connections of the group.
+func (r *relay) isActive() bool { return len(r.kept.addrs) > 0 }
+
+// isStarting reports whether the next removal must keep the connections.
+func (r *relay) isStarting() bool { return r.kept.starting }
+
+// isStopping reports whether this host is terminating the connections that it has kept.
+func (r *relay) isStopping() bool { return r.kept.stopGen != 0 }
+
+// onRemovalBegun is called when the removal that keeps the connections has begun.
+func (r *relay) onRemovalBegun() { r.kept.starting = false }
+
+// onPolled handles a count of the kept connections.
+func (r *relay) onPolled(ev core.RelayPolled) {
+	r.kept.connCount = ev.Remaining
+	r.MarkDirty()
+}
+
+// forget is called when the kept connections have ended, or this host serves their VIPs again.
+func (r *relay) forget() { r.setKept(keptConnections{}) }
 
 // KeepsConnections reports whether this host serves connections of any group that has moved away.
 func (gs *Groups) KeepsConnections() bool {
-	return slices.ContainsFunc(gs.table.all(), (*group).keepsConnections)
+	return slices.ContainsFunc(gs.table.all(), func(g *group) bool { return g.handover.keepsConnections() })
 }
 
-// keepsConnections reports whether this host serves connections of the group although it has moved
-// away. It is true from the moment at which this node has applied the move.
-func (g *group) keepsConnections() bool { return len(g.lifecycle.relay.addrs) > 0 || g.handover.keep }
-
-// advanceRelay polls, when due, the connections that remain on this host after the group has moved
+// advance polls, when due, the connections that remain on this host after the group has moved
 // away. It terminates them when the keep_connections period has expired or the owner would no
 // longer forward packets to this host.
-func (g *group) advanceRelay() {
-	relay := &g.lifecycle.relay
-	if len(relay.addrs) == 0 {
+func (r *relay) advance() {
+	if !r.isActive() {
 		return
 	}
-	if relay.stopGen != 0 {
-		g.interruptStopRelayIfWaiting()
+	if r.isStopping() {
+		r.interruptStopIfWaiting()
 		return
 	}
-	if g.mayRelayBeInterrupted() {
-		relay.interruptedAt = g.shared.Now
+	if r.mayBeInterrupted() {
+		r.kept.interruptedAt = r.shared.Now
 	}
 	// Do not poll or terminate the connections that remain from an earlier move while the group is
 	// moving off this host or back to it.
-	if g.lifecycle.phase == closing || g.lifecycle.phase == binding || g.installed.prestaged.gen != 0 {
+	if r.lifecycle.phase == closing || r.lifecycle.phase == binding || r.prestage.isStarted() {
 		return
 	}
-	if !g.shouldContinueRelay() {
-		relay.stopGen = g.shared.NextGen()
-		g.shared.Emit(core.StopRelay{Group: g.name, Gen: relay.stopGen, Addrs: relay.addrs})
-		g.interruptStopRelayIfWaiting()
+	if !r.shouldContinue() {
+		r.kept.stopGen = r.shared.NextGen()
+		r.shared.Emit(core.StopRelay{Group: r.name, Gen: r.kept.stopGen, Addrs: r.kept.addrs})
+		r.interruptStopIfWaiting()
 		return
 	}
-	if g.shared.Now >= relay.nextPollAt {
-		g.shared.Emit(core.PollRelay{Group: g.name, Addrs: relay.addrs})
-		delay := max(firstRelayPollDelay, 2*g.shared.Since(g.lifecycle.since))
-		relay.nextPollAt = g.shared.Now.Add(min(relayPollInterval, delay))
+	if r.shared.Now >= r.kept.nextPollAt {
+		r.shared.Emit(core.PollRelay{Group: r.name, Addrs: r.kept.addrs})
+		delay := max(firstRelayPollDelay, 2*r.shared.Since(r.lifecycle.since))
+		r.kept.nextPollAt = r.shared.Now.Add(min(relayPollInterval, delay))
 	}
-	g.WakeAt(min(relay.nextPollAt, relay.until))
+	r.WakeAt(min(r.kept.nextPollAt, r.kept.until))
 }
 
-// mayRelayBeInterrupted reports whether the owner may have missed this host's keepalives, because
+// mayBeInterrupted reports whether the owner may have missed this host's keepalives, because
 // this host was paused or cut off.
-func (g *group) mayRelayBeInterrupted() bool {
-	switch relay := &g.lifecycle.relay; {
-	case g.shared.Since(relay.nextPollAt) > maxRelayGap:
+func (r *relay) mayBeInterrupted() bool {
+	switch {
+	case r.shared.Since(r.kept.nextPollAt) > maxRelayGap:
 		return true
-	case g.shared.Since(relay.startedAt) <= maxRelayGap:
+	case r.shared.Since(r.kept.startedAt) <= maxRelayGap:
 		return false
 	}
-	silence := max(maxRelayGap, 2*g.shared.RenewInterval)
-	return !slices.ContainsFunc(g.shared.Nodes(), func(n fsm.Node) bool {
-		return n.ID != g.shared.Self.ID && g.shared.Detector.ReceivedWithin(g.shared.Now, n.ID, silence)
+	silence := max(maxRelayGap, 2*r.shared.RenewInterval)
+	return !slices.ContainsFunc(r.shared.Nodes(), func(n fsm.Node) bool {
+		return n.ID != r.shared.Self.ID && r.shared.Detector.ReceivedWithin(r.shared.Now, n.ID, silence)
 	})
 }
 
-// interruptStopRelayIfWaiting shortens the pending core.StopRelay if this node is about to serve
-// the group again, which it must not do before the result (see isAddressInUse). Waiting for the
+// interruptStopIfWaiting shortens the pending core.StopRelay if this node is about to serve
+// the group again, which it must not do before the result (see group.isAddressInUse). Waiting for the
 // resets would only prolong the outage: no owner is left to relay them, and the takeover ends the
 // stale connections anyway.
-func (g *group) interruptStopRelayIfWaiting() {
-	relay := &g.lifecycle.relay
-	if g.lifecycle.phase == waiting && relay.interruptedGen != relay.stopGen {
-		relay.interruptedGen = relay.stopGen
-		g.shared.Emit(core.InterruptStopRelay{Gen: relay.stopGen})
+func (r *relay) interruptStopIfWaiting() {
+	if r.lifecycle.phase == waiting && r.kept.interruptedGen != r.kept.stopGen {
+		r.kept.interruptedGen = r.kept.stopGen
+		r.shared.Emit(core.InterruptStopRelay{Gen: r.kept.stopGen})
 	}
 }
 
-func (g *group) shouldContinueRelay() bool {
-	relay := &g.lifecycle.relay
+func (r *relay) shouldContinue() bool {
 	// Stop keeping the old connections alive if addresses were deleted from the group: another
 	// group could take those over, even on this host.
-	if _, removed := core.PartitionAddrs(relay.addrs, *g.def); len(removed) > 0 {
+	if _, removed := core.PartitionAddrs(r.kept.addrs, *r.def); len(removed) > 0 {
 		return false
 	}
-	if relay.connCount <= 0 || g.shared.Now >= relay.until {
+	if r.kept.connCount <= 0 || r.shared.Now >= r.kept.until {
 		return false
 	}
-	if g.def.KeepFor <= 0 || g.lifecycle.deleted {
+	if r.def.KeepFor <= 0 || r.lifecycle.deleted {
 		return false
 	}
-	if relay.afterFailover && (len(g.health.status().failing) > 0 || g.earlierOwnerUsesRelay()) {
+	if r.kept.afterFailover && (len(r.health.status().failing) > 0 || r.isUsedByEarlierOwner()) {
 		return false
 	}
-	if g.plannedMoveSource().Node != g.shared.Self.ID && !g.wasLostHere() && !g.isOwner() {
+	if r.plannedMoveSource().Node != r.shared.Self.ID && !r.wasLostHere() && !r.isOwner() {
 		// The group has moved on again, and its owner relays packets only to the previous owner.
 		return false
 	}
-	return !g.groups.SkipConnectionWait && !g.groups.isFenceMissing() && g.groups.manualReleaseUntil <= g.shared.Now
+	return !r.groups.SkipConnectionWait && !r.groups.isFenceMissing() && r.groups.manualReleaseUntil <= r.shared.Now
 }
 
-// onRelayStopped handles the result of a core.StopRelay, which ends the connections that stayed on
-// this host after the group moved. On success it clears their state, and on failure it schedules a
-// retry.
-func (gs *Groups) onRelayStopped(ev core.RelayStopped) {
-	g := gs.table.byName[ev.Group]
-	if g == nil || g.lifecycle.relay.stopGen != ev.Gen {
+// onStopped handles the result of a core.StopRelay, which ends the connections that stayed on this
+// host after the group moved. On success it clears their state, and on failure it schedules a retry.
+func (r *relay) onStopped(ev core.RelayStopped) {
+	if r.kept.stopGen != ev.Gen {
 		return
 	}
-	gs.shared.SetGroupProblem(nodestatus.CodeConnectionsNotEnded, ev.Group,
-		"cannot end the kept connections of "+ev.Group+"; the fence stays in place until that succeeds", ev.Err)
-	g.keptConnsReset += ev.Reset
+	r.shared.SetGroupProblem(nodestatus.CodeConnectionsNotEnded, r.name,
+		"cannot end the kept connections of "+r.name+"; the fence stays in place until that succeeds", ev.Err)
+	r.resetCount += ev.Reset
 	if ev.Err == nil {
-		g.LogForGroup(core.Info, "stopped keeping connections on this host", "reset", ev.Reset)
-		g.lifecycle.relay = relayState{}
-		g.MarkDirty()
+		r.LogForGroup(core.Info, "stopped keeping connections on this host", "reset", ev.Reset)
+		r.forget()
+		r.MarkDirty()
 		return
 	}
-	g.lifecycle.relay.stopGen = 0
-	g.lifecycle.relay.until = gs.shared.Now
-	g.WakeAt(gs.shared.Now.Add(removeRetryInterval))
+	r.kept.stopGen = 0
+	r.kept.until = r.shared.Now
+	r.WakeAt(r.shared.Now.Add(removeRetryInterval))
 }

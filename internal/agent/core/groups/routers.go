@@ -54,15 +54,6 @@ func (g *group) AdvertiseNow(addrs []vipctl.Address) {
 }
 func (g *group) Resign(addrs []vipctl.Address) { g.announcers.Adverts.Resign(addrs) }
 
-// Reannounce announces addresses of an active group again, outside the regular schedule, because a
-// neighbour may have forgotten them or learned another host's MAC address.
-func (g *group) Reannounce(addrs []vipctl.Address) {
-	if g.lifecycle.phase == active {
-		g.announcers.LAN.Repeat(g.FilterPresent(addrs))
-		g.MarkDirty()
-	}
-}
-
 // OnExternalAdvert is called when a VRRP router outside the cluster advertises these addresses.
 // That router competes for them by VRRP, which is not an address conflict, so any conflict recorded
 // for them or for the group's companions is cleared.

@@ -27,7 +27,7 @@ func (g *group) isRoutine() bool {
 	if dependsOnVRRP || g.def.UsesBGP() || g.hasBeforeActive() || len(g.ownerOnlyChecks()) > 0 {
 		return false
 	}
-	if holdsOnQuorumLoss(g.def) || len(g.installed.leaving.Addrs) > 0 || len(g.lifecycle.relay.addrs) > 0 {
+	if holdsOnQuorumLoss(g.def) || g.change.isRemoving() || g.relay.isActive() {
 		return false
 	}
 	return !g.health.mayHaveOtherRole() && g.computeReport() == g.routineReport()
@@ -79,7 +79,7 @@ func (g *group) extendRoutine() {
 	g.lifecycle.extendable = false
 	g.lifecycle.leaseDueAt = 0
 	g.extendDeadline()
-	g.watchDeadline()
+	g.fence.watchDeadline(g.installed.bound)
 	g.history.OnLeaseExtended(g.lifecycle.deadline)
 }
 

@@ -29,6 +29,10 @@ type startLimiter struct {
 	latestDeadline election.Instant // the latest lease deadline of any group on this host
 }
 
+func (l *startLimiter) onDeadlineWritten(deadline election.Instant) {
+	l.latestDeadline = max(l.latestDeadline, deadline)
+}
+
 // admitStart reports whether the group may begin to install its addresses now. If not, its state
 // machine runs again when other groups have made room.
 func (gs *Groups) admitStart(g *group) bool {
@@ -88,6 +92,5 @@ func (gs *Groups) resumeDeferredStarts() {
 
 // isInstalling reports whether the group is waiting for the host to install its addresses.
 func (g *group) isInstalling() bool {
-	prestaged := g.installed.prestaged
-	return !prestaged.installed && (g.lifecycle.phase == binding || prestaged.gen != 0)
+	return !g.prestage.installed && (g.lifecycle.phase == binding || g.prestage.isStarted())
 }
