@@ -126,7 +126,7 @@ func writeCheckWarnings(p *termui.Page, r preflight.Result) {
 	for _, f := range r.Findings {
 		if !f.IsError {
 			p.WriteString(p.Render(termui.Warn, "warning:"))
-			p.Printf(" %s\n", diagnose.WithID(f.Detail.Error(), f.ID))
+			p.Printf(" %s\n", diagnose.WithID(f.Message, f.ID))
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/termui"
 	"github.com/quorate/quorate/tests/testutil/must"
@@ -27,7 +28,7 @@ func TestControlCharactersAreEscaped(t *testing.T) {
 	f.state.VIPs[0].HookFailure = controlText
 	f.state.Members[1].Role = controlText
 	f.report = doctor.Report{Node: "n1", Daemon: true, Findings: []doctor.Finding{
-		{ID: "hook-failed", Severity: doctor.Warning, Message: controlText},
+		{ID: "hook-failed", Severity: finding.Warning, Message: controlText},
 	}}
 	f.move = func(*nodestatus.Status, string, string) error { return errors.New("refused\x1b[2J") }
 	_, socket := startDaemon(t, f)

@@ -13,6 +13,7 @@ import (
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/cli/render"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/host/stale"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/termui"
@@ -23,8 +24,8 @@ import (
 type statusReport struct {
 	// ok, warning (all VIPs are up, but something needs attention), outage (a VIP is down) or
 	// unsafe (two hosts may serve the same VIP)
-	Verdict  diagnose.Grade     `json:"verdict"`
-	Findings []diagnose.Finding `json:"findings"` // the problems found, most severe first
+	Verdict  finding.Severity     `json:"verdict"`
+	Findings []nodestatus.Finding `json:"findings"` // the problems found, most severe first
 	// the condition to wait for before stopping a node, for example for an upgrade; absent if any
 	// node can be stopped now
 	Wait string `json:"wait,omitempty"`
@@ -34,6 +35,12 @@ type statusReport struct {
 	// The state of this host, as determined without the daemon.
 	Host *stale.Report `json:"host,omitempty"`
 	*nodestatus.Status
+
+	findings []diagnose.Finding // for the text output
+}
+
+func newStatusReport(all []diagnose.Finding) statusReport {
+	return statusReport{Verdict: diagnose.Verdict(all), Findings: diagnose.EncodeForStatus(all), findings: all}
 }
 
 // defaultWait is the timeout of --wait without a duration.
@@ -109,13 +116,10 @@ func requestStatus(ctx context.Context, client *api.Client, wait time.Duration) 
 		syncx.Sleep(ctx, time.Second)
 		st, err = client.Status(ctx)
 	}
-	all := diagnose.Findings(st)
-	return statusReport{
-		Verdict:  diagnose.WorstGrade(all),
-		Findings: append([]diagnose.Finding{}, all...),
-		Wait:     waitReason(st, wait > 0),
-		Status:   &st,
-	}, err
+	r := newStatusReport(diagnose.Findings(st))
+	r.Wait = waitReason(st, wait > 0)
+	r.Status = &st
+	return r, err
 }
 
 // offlineStatus inspects this host after the request to the daemon has failed with cause.
@@ -126,20 +130,18 @@ func offlineStatus(_ context.Context, t *daemonTarget, cause error) (statusRepor
 		f.Message = notANodeMessage + host.Config
 		f.Advice = becomeNodeHint
 	}
-	return statusReport{
-		Verdict:  f.Grade,
-		Findings: []diagnose.Finding{f},
-		Error:    cause.Error(),
-		Host:     &host,
-	}, nil
+	r := newStatusReport([]diagnose.Finding{f})
+	r.Error = cause.Error()
+	r.Host = &host
+	return r, nil
 }
 
 func renderStatus(p *termui.Page, r statusReport) {
 	if r.Host != nil {
-		render.WriteDaemonDown(p, r.Findings[0], *r.Host)
+		render.WriteDaemonDown(p, r.findings[0], *r.Host)
 		return
 	}
-	render.WriteStatus(p, *r.Status, r.Findings)
+	render.WriteStatus(p, *r.Status, r.findings)
 }
 
 // statusExitError returns an error if the command must fail after it has printed r. waiting is true
@@ -158,7 +160,7 @@ func statusExitError(r statusReport, waiting bool) error {
 // isVerdictPending reports whether the forecast or the findings are about to change, because the node has
 // just started or the cluster has just changed. --wait waits for the real verdict, but does not fail for the lack of one.
 func isVerdictPending(st nodestatus.Status) bool {
-	isStarting := func(f diagnose.Finding) bool { return f.ID == "starting" }
+	isStarting := func(f diagnose.Finding) bool { return f.ID == finding.Starting }
 	return st.IsForecastSettling() || slices.ContainsFunc(diagnose.Findings(st), isStarting)
 }
 

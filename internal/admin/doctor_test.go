@@ -14,6 +14,7 @@ import (
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/doctor"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
@@ -118,7 +119,7 @@ func FuzzFacts(f *testing.F) {
 		})
 		for _, found := range r.Findings {
 			if found.ID == "" || found.Severity == 0 ||
-				found.Severity > doctor.OK && found.Message == "" && found.ID != "problem" {
+				found.Severity > finding.OK && found.Message == "" && found.ID != "problem" {
 				t.Fatalf("Examine returned the finding %+v, want an ID, a severity and, unless it is OK, a message",
 					found)
 			}

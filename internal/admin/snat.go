@@ -7,7 +7,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
-	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/nodestatus"
 )
 
@@ -28,7 +28,7 @@ func findSourceNAT(
 		}
 		if source := translatedSource(dst); source.IsValid() && slices.Contains(doc.Addrs(), source) {
 			return []nodestatus.SettingStatus{{
-				ID:        diagnose.SourceNATID,
+				ID:        finding.SourceNAT,
 				Addresses: []string{},
 				Description: fmt.Sprintf("a NAT rule on %s rewrites the source of its cluster traffic to the VIP %s, so "+
 					"it cannot reach %s unless it holds that VIP", cfg.Node, source, dst),

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/internal/finding"
 )
 
 func TestDoctor(t *testing.T) {
@@ -15,7 +16,7 @@ func TestDoctor(t *testing.T) {
 		Node:     "n1",
 		Daemon:   true,
 		Nodes:    []doctor.NodeResult{{Name: "n1", Replied: true}},
-		Findings: []doctor.Finding{{ID: "udp", Severity: doctor.Broken, Node: "n1", To: "n2", Message: "lost"}},
+		Findings: []doctor.Finding{{ID: "udp", Severity: finding.Broken, Node: "n1", To: "n2", Message: "lost"}},
 		Broken:   1,
 	}
 	var received DoctorRequest

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/syncx"
 )
@@ -30,15 +31,15 @@ const (
 // A LiveStatus is the `status` message of GET /v1/live. It contains a summary for the operator, and
 // the status and findings that the summary is based on.
 type LiveStatus struct {
-	At      time.Time      `json:"at"` // the time on this node's clock
-	Verdict diagnose.Grade `json:"verdict"`
-	Summary string         `json:"what"`
-	Advice  string         `json:"do,omitempty"`
-	Basis   string         `json:"basis"`
+	At      time.Time        `json:"at"` // the time on this node's clock
+	Verdict finding.Severity `json:"verdict"`
+	Summary string           `json:"what"`
+	Advice  string           `json:"do,omitempty"`
+	Basis   string           `json:"basis"`
 	// Most severe first; the first one is also in Summary.
-	Findings        []diagnose.Finding `json:"findings"`
-	Status          nodestatus.Status  `json:"status"`
-	ExternalRouters []VRRPNeighbour    `json:"outside"` // VRRP routers outside this cluster
+	Findings        []nodestatus.Finding `json:"findings"`
+	Status          nodestatus.Status    `json:"status"`
+	ExternalRouters []VRRPNeighbour      `json:"outside"` // VRRP routers outside this cluster
 	// The groups for which this node cannot tell whether they are served.
 	UnknownGroups []string `json:"unknown_groups,omitempty"`
 }
@@ -122,11 +123,11 @@ func (v *viewer) buildStatus(ctx context.Context, st nodestatus.Status) LiveStat
 	sum := diagnose.Summarize(st, found)
 	out := LiveStatus{
 		At:              time.Now(),
-		Verdict:         sum.Grade,
+		Verdict:         sum.Verdict,
 		Summary:         sum.Message,
 		Advice:          sum.Advice,
 		Basis:           sum.Basis,
-		Findings:        append([]diagnose.Finding{}, found...),
+		Findings:        diagnose.EncodeForStatus(found),
 		Status:          st,
 		ExternalRouters: []VRRPNeighbour{},
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/forecast"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/placement"
@@ -308,8 +309,8 @@ func TestForecast(t *testing.T) {
 			if reason := diagnose.WaitReason(s); (reason != "") != tt.waits {
 				t.Errorf("WaitReason() = %q, want a reason: %t", reason, tt.waits)
 			}
-			if verdict := diagnose.WorstGrade(diagnose.Findings(s)); v.Forecast.IfFails.Code == nodestatus.CodeQuorumLost &&
-				verdict == diagnose.Healthy {
+			if verdict := diagnose.Verdict(diagnose.Findings(s)); v.Forecast.IfFails.Code == nodestatus.CodeQuorumLost &&
+				verdict == finding.OK {
 				t.Errorf("the verdict is %s although the quorum depends on the owner, want a warning", verdict)
 			}
 			wantWarning := v.Forecast.IfStopped.Result == nodestatus.ResultDown

@@ -79,7 +79,7 @@ func (m *Metrics) collectNode(out writer, st nodestatus.Status) {
 	out.gauge(ready, boolToFloat(diagnose.NotReadyReason(st) == ""))
 	kinds := map[[2]string]float64{}
 	for _, f := range diagnose.Findings(st) {
-		kinds[[2]string{f.ID, f.Grade.String()}]++
+		kinds[[2]string{string(f.ID), f.Severity.Verdict().String()}]++
 	}
 	for kind, n := range kinds {
 		out.gauge(findings, n, kind[:]...)

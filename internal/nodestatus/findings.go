@@ -1,5 +1,7 @@
 package nodestatus
 
+import "github.com/quorate/quorate/internal/finding"
+
 // A Subject is what a finding is about: a node, the path from that node to another, or an interface.
 // The zero value stands for the whole cluster.
 type Subject struct {
@@ -11,12 +13,31 @@ type Subject struct {
 	Interface string `json:"device,omitempty"`
 }
 
+// A Finding is the JSON form of a finding in `quorate status` and on the status page.
+type Finding struct {
+	// Stable identifier; docs/findings.md lists all of them.
+	ID finding.ID `json:"id"`
+	// The exact condition, for an id that covers several; otherwise the same as id.
+	Code  Code             `json:"code"`
+	Grade finding.Severity `json:"grade"` // warning, outage or unsafe
+	Subject
+	// The affected group; absent unless exactly one group is affected.
+	Group string `json:"group,omitempty"`
+	// The affected groups. A finding that another node has reported may list only the first.
+	Groups []string `json:"groups,omitempty"`
+	// The codes of the findings that explain this one. The text output omits a finding that has any.
+	CausedBy []Code `json:"caused_by,omitempty"`
+	Message  string `json:"what"`           // human-readable description of the finding
+	Advice   string `json:"do,omitempty"`   // recommended action
+	Page     string `json:"page,omitempty"` // the relevant page of the manual
+}
+
 // A ReportedFinding is a finding about the cluster or a VIP that only one node can observe, such as
 // an address conflict on the owner. That node sends it to the others, so that every node reaches
 // the same verdict.
 type ReportedFinding struct {
 	// ID of the finding; docs/findings.md lists each one.
-	ID string `json:"id"`
+	ID finding.ID `json:"id"`
 	// The exact condition; absent if the reporting node runs a release without codes.
 	Code Code `json:"code,omitempty"`
 	Subject

@@ -5,6 +5,7 @@ package checkreport
 import (
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/doctor/preflight"
+	"github.com/quorate/quorate/internal/finding"
 )
 
 // A Report is the JSON output of `quorate check`.
@@ -29,9 +30,9 @@ type Report struct {
 }
 
 type findingJSON struct {
-	ID      string `json:"id"`    // stable identifier; docs/findings.md lists all of them
-	Level   string `json:"level"` // error or warning
-	Message string `json:"what"`  // human-readable description, with the position and the fix
+	ID      finding.ID `json:"id"`    // stable identifier; docs/findings.md lists all of them
+	Level   string     `json:"level"` // error or warning
+	Message string     `json:"what"`  // human-readable description, with the position and the fix
 }
 
 // New returns the report for the result of preflight.Check.
@@ -50,7 +51,7 @@ func New(r preflight.Result) Report {
 		if f.IsError {
 			out.Errors = append(out.Errors, f.Detail)
 		} else {
-			out.Warnings = append(out.Warnings, f.Detail.Error())
+			out.Warnings = append(out.Warnings, f.Message)
 		}
 	}
 	if r.OK || r.Valid {
@@ -64,5 +65,5 @@ func encodeFinding(f preflight.Finding) findingJSON {
 	if f.IsError {
 		level = "error"
 	}
-	return findingJSON{ID: f.ID, Level: level, Message: f.Detail.Error()}
+	return findingJSON{ID: f.ID, Level: level, Message: f.Message}
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/internal/doctor/preflight"
 	"github.com/quorate/quorate/internal/token"
 	"github.com/quorate/quorate/tests/testutil/must"
@@ -16,8 +17,9 @@ import (
 // TestFindingsAreListedTwice checks that each finding is also in the older list of errors or warnings.
 func TestFindingsAreListedTwice(t *testing.T) {
 	r := New(preflight.Result{File: "f", Findings: []preflight.Finding{
-		{ID: "script", Detail: &config.Error{Text: "odd"}},
-		{ID: "config", IsError: true, Detail: &config.Error{Text: "wrong"}},
+		{Finding: diagnose.Finding{ID: "script", Message: "odd"}, Detail: &config.Error{Text: "odd"}},
+		{Finding: diagnose.Finding{ID: "config", Message: "wrong"}, IsError: true,
+			Detail: &config.Error{Text: "wrong"}},
 	}})
 	want := `{"ok":false,"starts":false,"file":"f","warnings":["odd"],"errors":[{"text":"wrong"}],"findings":[` +
 		`{"id":"script","level":"warning","what":"odd"},{"id":"config","level":"error","what":"wrong"}]}`

@@ -8,8 +8,10 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/host/stale"
 	"github.com/quorate/quorate/internal/initsys"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/termui"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/slicesx"
@@ -21,11 +23,11 @@ import (
 func DaemonDownFinding(requestErr error, mayBeRunning bool, h stale.Report) diagnose.Finding {
 	daemon := initsys.Daemon
 	f := diagnose.Finding{
-		ID:      "daemon",
-		Code:    "daemon",
-		Grade:   diagnose.Outage,
-		Message: requestErr.Error(),
-		Advice:  daemon.Start() + "; to find out why it stopped, see " + daemon.Log(),
+		ID:       finding.Daemon,
+		Code:     nodestatus.Code(finding.Daemon),
+		Severity: finding.Outage,
+		Message:  requestErr.Error(),
+		Advice:   daemon.Start() + "; to find out why it stopped, see " + daemon.Log(),
 	}
 	if mayBeRunning {
 		f.Advice = "see " + daemon.Log() + "; if it stays unresponsive, " + daemon.Restart() + ". The kernel " +
@@ -55,7 +57,8 @@ func DaemonDownFinding(requestErr error, mayBeRunning bool, h stale.Report) diag
 // WriteDaemonDown renders the finding, followed by the stale state that the daemon left on this
 // host.
 func WriteDaemonDown(p *termui.Page, f diagnose.Finding, h stale.Report) {
-	writeFinding(p, f.Grade, strings.ToUpper(f.Grade.String())+": "+diagnose.WithID(f.Message, f.ID), f.Advice)
+	verdict := f.Severity.Verdict()
+	writeFinding(p, verdict, strings.ToUpper(verdict.String())+": "+diagnose.WithID(f.Message, f.ID), f.Advice)
 	if h.Node != "" {
 		p.Line("node %s of %s, according to %s",
 			h.Node, cmp.Or(humanize.Prefixed("cluster ", h.Cluster), "no cluster"), h.Config)

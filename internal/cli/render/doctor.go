@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/termui"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/slicesx"
@@ -39,7 +40,7 @@ func WriteDoctor(p *termui.Page, r doctor.Report) {
 	for _, f := range r.Findings {
 		switch {
 		case f.AliasOf != "":
-		case f.Severity == doctor.OK:
+		case f.Severity == finding.OK:
 			passed = append(passed, f)
 		case r.IsExplained(f):
 			hidden++
@@ -49,7 +50,7 @@ func WriteDoctor(p *termui.Page, r doctor.Report) {
 	}
 	paragraphs := groupFindings(problems, sharesAdvice)
 	listed := limitSimilar(paragraphs, func(all []doctor.Finding) similarity {
-		return similarity{all[0].ID, all[0].Severity.String(), all[0].Node}
+		return similarity{all[0].ID, all[0].Severity, all[0].Node}
 	})
 	omitted := len(problems)
 	for _, paragraph := range listed {
@@ -138,14 +139,14 @@ func writePassedChecks(p *termui.Page, passed []doctor.Finding) {
 // doctorFindingLine formats a finding as one line, without its explanation and suggested fix.
 func doctorFindingLine(f doctor.Finding) string {
 	where := f.Node + humanize.Prefixed(" → ", f.To) + humanize.Parenthesize(f.Interface)
-	return f.ID + humanize.Prefixed("  ", where) + ": " + f.Message
+	return string(f.ID) + humanize.Prefixed("  ", where) + ": " + f.Message
 }
 
-func doctorSeverityStyle(s doctor.Severity) termui.Style {
+func doctorSeverityStyle(s finding.Severity) termui.Style {
 	switch s {
-	case doctor.Broken:
+	case finding.Broken:
 		return termui.Bad
-	case doctor.Warning:
+	case finding.Warning:
 		return termui.Warn
 	}
 	return termui.Dim

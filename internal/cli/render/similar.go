@@ -1,13 +1,20 @@
 package render
 
-import "github.com/quorate/quorate/internal/termui"
+import (
+	"github.com/quorate/quorate/internal/finding"
+	"github.com/quorate/quorate/internal/termui"
+)
 
 // maxSimilarFindings is how many similar findings the text output lists. Each of a thousand groups
 // can have a finding of its own.
 const maxSimilarFindings = 12
 
 // A similarity is what similar findings have in common.
-type similarity struct{ id, severity, node string }
+type similarity struct {
+	id       finding.ID
+	severity finding.Severity
+	node     string
+}
 
 // limitSimilar returns the first maxSimilarFindings findings of each similarity, in their order.
 func limitSimilar[F any](all []F, key func(F) similarity) (listed []F) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/termui"
 	"github.com/quorate/quorate/internal/util/humanize"
@@ -46,9 +47,12 @@ func WriteStatus(p *termui.Page, st nodestatus.Status, findings []diagnose.Findi
 	}
 	p.Heading("other findings")
 	others := findings[1:] // the headline already shows the first finding
-	listed := limitSimilar(others, func(f diagnose.Finding) similarity { return similarity{f.ID, f.Grade.String(), f.Node} })
+	listed := limitSimilar(others, func(f diagnose.Finding) similarity {
+		return similarity{f.ID, f.Severity.Verdict(), f.Node}
+	})
 	for _, f := range listed {
-		writeFinding(p, f.Grade, fmt.Sprintf("- %s: %s", f.Grade, diagnose.WithID(f.Message, f.ID)), f.Advice)
+		verdict := f.Severity.Verdict()
+		writeFinding(p, verdict, fmt.Sprintf("- %s: %s", verdict, diagnose.WithID(f.Message, f.ID)), f.Advice)
 	}
 	writeOmitted(p, len(others)-len(listed))
 }
@@ -56,19 +60,19 @@ func WriteStatus(p *termui.Page, st nodestatus.Status, findings []diagnose.Findi
 // WriteHeadline renders the overall health verdict, a line with its basis, and a blank line.
 func WriteHeadline(p *termui.Page, st nodestatus.Status, findings []diagnose.Finding) {
 	v := diagnose.Summarize(st, findings)
-	writeFinding(p, v.Grade, strings.ToUpper(v.Grade.String())+": "+v.Headline, v.Advice)
+	writeFinding(p, v.Verdict, strings.ToUpper(v.Verdict.String())+": "+v.Headline, v.Advice)
 	p.Line("%s", v.Basis)
 	p.WriteString("\n")
 }
 
-// writeFinding renders line in the color for its grade. If advice is not empty, it follows on the
+// writeFinding renders line in the color for its verdict. If advice is not empty, it follows on the
 // next line as the suggested fix.
-func writeFinding(p *termui.Page, g diagnose.Grade, line, advice string) {
+func writeFinding(p *termui.Page, verdict finding.Severity, line, advice string) {
 	style := termui.Bad
-	switch g {
-	case diagnose.Healthy:
+	switch verdict {
+	case finding.OK:
 		style = termui.Good
-	case diagnose.Warning, diagnose.Broken:
+	case finding.Warning:
 		style = termui.Warn
 	}
 	p.StyledLine(style, "%s", line)

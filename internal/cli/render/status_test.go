@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorate/quorate/internal/doctor"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/termui"
 )
@@ -35,9 +36,9 @@ func TestSinceColumn(t *testing.T) {
 func TestSimilarFindingsAreLimited(t *testing.T) {
 	var inStatus []diagnose.Finding
 	var inDoctor []doctor.Finding
-	add := func(id, message string) {
-		inStatus = append(inStatus, diagnose.Finding{ID: id, Grade: diagnose.Warning, Message: message})
-		inDoctor = append(inDoctor, doctor.Finding{ID: id, Severity: doctor.Warning, Message: message})
+	add := func(id finding.ID, message string) {
+		inStatus = append(inStatus, diagnose.Finding{ID: id, Severity: finding.Warning, Message: message})
+		inDoctor = append(inDoctor, doctor.Finding{ID: id, Severity: finding.Warning, Message: message})
 	}
 	for i := range 100 {
 		add("check", fmt.Sprint("failing: c", i))

@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/host/offload"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/vipctl"
@@ -38,7 +39,7 @@ type InterfaceUse struct {
 func AddInterfaces(f *doctor.Facts, doc fsm.Document, k *kernel.Kernel) {
 	delays, err := traffic.QueueDelays(k)
 	if err != nil {
-		f.Skipped = append(f.Skipped, doctor.SkippedCheck{ID: "queue", Reason: err.Error()})
+		f.Skipped = append(f.Skipped, doctor.SkippedCheck{ID: finding.Queue, Reason: err.Error()})
 	}
 	f.Interfaces = DescribeInterfaces(InterfaceUses(doc, NewInterfaceResolver(k)), delays)
 	addCoalescingNICs(f, k, offload.CoalescingNICs)
@@ -52,7 +53,7 @@ func addCoalescingNICs(f *doctor.Facts, k *kernel.Kernel, find func(*kernel.Kern
 	}
 	byLink, err := find(k)
 	if err != nil {
-		f.Skipped = append(f.Skipped, doctor.SkippedCheck{ID: "keep-connections", Reason: err.Error()})
+		f.Skipped = append(f.Skipped, doctor.SkippedCheck{ID: finding.KeepConnections, Reason: err.Error()})
 		return
 	}
 	for i, d := range f.Interfaces {

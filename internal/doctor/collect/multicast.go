@@ -8,6 +8,7 @@ import (
 	"golang.org/x/net/ipv6"
 
 	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/internal/finding"
 )
 
 // discardPort is the port of the discard protocol (RFC 863), on which normally nothing listens.
@@ -17,7 +18,7 @@ const discardPort = 9
 // through an IP socket, so the host's firewall rules apply to it.
 type multicastTest struct {
 	kind    doctor.Kind
-	checkID string // ID of the check that uses the packet
+	checkID finding.ID // ID of the check that uses the packet
 	network string
 	to      net.Addr
 	conn    net.PacketConn
@@ -29,20 +30,20 @@ var (
 	multicastTests4 = []multicastTest{
 		{
 			kind:    doctor.Multicast4,
-			checkID: "multicast",
+			checkID: finding.Multicast,
 			network: "udp4",
 			to:      &net.UDPAddr{IP: group4, Port: discardPort},
 		},
-		{kind: doctor.Protocol4, checkID: "protocol-112", network: "ip4:112", to: &net.IPAddr{IP: group4}},
+		{kind: doctor.Protocol4, checkID: finding.Protocol112, network: "ip4:112", to: &net.IPAddr{IP: group4}},
 	}
 	multicastTests6 = []multicastTest{
 		{
 			kind:    doctor.Multicast6,
-			checkID: "multicast",
+			checkID: finding.Multicast,
 			network: "udp6",
 			to:      &net.UDPAddr{IP: group6, Port: discardPort},
 		},
-		{kind: doctor.Protocol6, checkID: "protocol-112", network: "ip6:112", to: &net.IPAddr{IP: group6}},
+		{kind: doctor.Protocol6, checkID: finding.Protocol112, network: "ip6:112", to: &net.IPAddr{IP: group6}},
 	}
 )
 

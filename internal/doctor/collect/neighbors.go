@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
@@ -19,7 +20,7 @@ type testNeighbor struct {
 	from    string // instance ID of the other node
 	addr    netip.Addr
 	family  int
-	checkID string // ID of the check that uses the entry
+	checkID finding.ID // ID of the check that uses the entry
 }
 
 // addTestNeighbors creates a neighbour entry with a placeholder MAC address for the test addresses

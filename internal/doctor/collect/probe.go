@@ -11,6 +11,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/internal/finding"
 )
 
 // A Probe is one node's part of a connectivity test between the VIP interfaces of several nodes.
@@ -50,7 +51,7 @@ func (p Probe) Run(ctx context.Context) Results {
 	for _, d := range p.Interfaces {
 		mac, ok := usableEthernetMAC(d)
 		if !ok {
-			r.addSkipped("lan", d.Name, "the interface is down or is not Ethernet")
+			r.addSkipped(finding.LAN, d.Name, "the interface is down or is not Ethernet")
 			continue
 		}
 		one := &interfaceProbe{Probe: p, iface: d, mac: mac, out: r, start: time.Now()}
@@ -107,7 +108,7 @@ func (r *recorder) addNeighborUpdate(update doctor.NeighborUpdate) {
 	r.NeighborUpdates = append(r.NeighborUpdates, update)
 }
 
-func (r *recorder) addSkipped(id, iface, reason string) {
+func (r *recorder) addSkipped(id finding.ID, iface, reason string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if u := (doctor.SkippedCheck{ID: id, Interface: iface, Reason: reason}); !slices.Contains(r.Skipped, u) {

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/util/syncx"
 	"github.com/quorate/quorate/vipctl"
 	"github.com/quorate/quorate/vipctl/kernel"
@@ -30,7 +31,7 @@ type interfaceProbe struct {
 }
 
 // skipf records that a check could not be run on this interface, with a formatted reason.
-func (p *interfaceProbe) skipf(id, format string, args ...any) {
+func (p *interfaceProbe) skipf(id finding.ID, format string, args ...any) {
 	p.out.addSkipped(id, p.iface.Name, fmt.Sprintf(format, args...))
 }
 
@@ -43,7 +44,7 @@ func (p *interfaceProbe) run(ctx context.Context) {
 		}
 	}()
 	if err != nil {
-		p.skipf("lan", "%v", err)
+		p.skipf(finding.LAN, "%v", err)
 		return
 	}
 	neighbors := p.addTestNeighbors()
@@ -111,7 +112,7 @@ func (p *interfaceProbe) readFrames(ctx context.Context, conn kernel.PacketSocke
 		return nil
 	})
 	if err != nil {
-		p.skipf("lan", "failed to receive frames: %v", err)
+		p.skipf(finding.LAN, "failed to receive frames: %v", err)
 	}
 }
 
@@ -168,7 +169,7 @@ func (p *interfaceProbe) sendFrame(conn kernel.PacketSocket, frame []byte) {
 	err := conn.Send([][]byte{frame})
 	// ENOBUFS means that a queue is full or that the fence dropped the frame.
 	if err != nil && !errors.Is(err, unix.ENOBUFS) && !errors.Is(err, os.ErrDeadlineExceeded) {
-		p.skipf("lan", "failed to send a frame: %v", err)
+		p.skipf(finding.LAN, "failed to send a frame: %v", err)
 	}
 }
 
@@ -187,7 +188,7 @@ func (p *interfaceProbe) buildFrames() (out [][]byte) {
 	v4, v6 := doctor.TestAddresses(p.Request.Nonce, index)
 	add := func(f []byte, err error) {
 		if err != nil {
-			p.skipf("garp", "%v", err)
+			p.skipf(finding.GARP, "%v", err)
 			return
 		}
 		out = append(out, f)
@@ -219,7 +220,7 @@ const (
 func (p *interfaceProbe) queryVIPs(ctx context.Context, conn kernel.PacketSocket) {
 	for i, text := range p.iface.VIPs {
 		if i == maxQueriedVIPs {
-			p.skipf("duplicate-address", "only the first %d addresses were probed", maxQueriedVIPs)
+			p.skipf(finding.DuplicateAddress, "only the first %d addresses were probed", maxQueriedVIPs)
 			return
 		}
 		addr, err := netip.ParseAddr(text)
@@ -232,7 +233,7 @@ func (p *interfaceProbe) queryVIPs(ctx context.Context, conn kernel.PacketSocket
 		}
 		frame, err := buildQuery(addr, p.mac)
 		if err != nil {
-			p.skipf("duplicate-address", "%v", err)
+			p.skipf(finding.DuplicateAddress, "%v", err)
 			continue
 		}
 		p.sendFrame(conn, frame)

@@ -1,24 +1,26 @@
 package diagnose
 
+import "github.com/quorate/quorate/internal/finding"
+
 // hostCatalog describes the findings about one host: its kernel, interfaces and files.
-var hostCatalog = map[string]catalogEntry{
-	"address-gone": {
+var hostCatalog = map[finding.ID]catalogEntry{
+	finding.AddressGone: {
 		cause:  "The node address is no longer configured on the host, for example after a DHCP change.",
 		impact: "the other nodes cannot reach this one",
 		fix:    "add the address back, or update `address` and `peers` and restart quorate",
 		topic:  "nodes.md#change-the-ip-address-of-a-node",
 	},
-	"address-proto": {
+	finding.AddressProto: {
 		cause:  "The kernel is older than Linux 5.18 and cannot tag addresses with a protocol.",
 		impact: "quorate recognizes its addresses by their lifetime or metric instead",
 		advice: "no action is needed; Linux 5.18 or later supports the tag",
 		topic:  "addresses.md",
 	},
-	"arp-announce": {
+	finding.ARPAnnounce: {
 		cause: "Reports the value of the sysctl `arp_announce`.",
 		topic: "addresses.md",
 	},
-	"arp-ignore": {
+	finding.ARPIgnore: {
 		cause: "The sysctl `arp_ignore` keeps the kernel from answering ARP for a VIP.",
 		impact: "with arp_ignore=8 the kernel answers no ARP requests, and with 2 only those from the VIP's own " +
 			"subnet, so neighbours cannot reach the VIP",
@@ -26,7 +28,7 @@ var hostCatalog = map[string]catalogEntry{
 			"works), and persist it in /etc/sysctl.d",
 		topic: "addresses.md",
 	},
-	"by-hand": {
+	finding.ByHand: {
 		cause: "A VIP is also configured on a node outside quorate, manually, by the host's network configuration " +
 			"or by keepalived.",
 		impact: "without the fence, two hosts would hold the VIP",
@@ -34,7 +36,7 @@ var hostCatalog = map[string]catalogEntry{
 			"If keepalived adds the address, disable keepalived instead",
 		topic: "addresses.md",
 	},
-	"capabilities": {
+	finding.Capabilities: {
 		cause: "The process lacks Linux capabilities that the daemon needs.",
 		impact: "without them the daemon cannot add addresses, open raw sockets or attach the fence, so it fails " +
 			"to start or cannot hold VIPs",
@@ -42,38 +44,38 @@ var hostCatalog = map[string]catalogEntry{
 			"`quorate doctor` with sudo",
 		topic: "troubleshooting.md#a-node-will-not-start-or-join",
 	},
-	"claims-filter": {
+	finding.ClaimsFilter: {
 		cause:  "The socket filter that detects address conflicts does not fit into `net.core.optmem_max`.",
 		impact: "the daemon processes more of the LAN's ARP traffic",
 		advice: "no action is needed; to avoid it, set sysctl net.core.optmem_max=131072, the default since Linux 6.7",
 		topic:  "limits.md",
 	},
-	"config": {
+	finding.Config: {
 		cause:  "A node's configuration file cannot be read, or has an error.",
 		impact: "the daemon may fail to start or reload with this file; a running daemon keeps its configuration",
 		advice: "run `quorate check` on that node, and correct the file before the next restart",
 		okText: "the configuration files load, and the programs, users and interfaces in use exist",
 		topic:  "configuration.md",
 	},
-	"config-warning": {
+	finding.ConfigWarning: {
 		cause:  "A setting in a node's configuration file is valid, but has no effect or is risky.",
 		impact: "the setting may not do what was intended",
 		advice: "no action is needed if the setting is deliberate; `quorate check` on that node shows the details",
 		topic:  "configuration.md",
 	},
-	"daemon": {
+	finding.Daemon: {
 		cause:  "quorate is not running on this host, or is shutting down.",
 		impact: "this host does not take part in the cluster, and the network between the nodes was not tested",
 		advice: "start quorate, then run `quorate doctor` again",
 		topic:  "troubleshooting.md",
 	},
-	"device": {
+	finding.Device: {
 		cause:  "The interface of a group does not exist, is down, has no carrier, or has ARP disabled.",
 		impact: "this node cannot hold VIPs on that interface",
 		advice: "check `ip link show INTERFACE`; bring it up, or correct vips.GROUP.interface",
 		topic:  "addresses.md",
 	},
-	"disk": {
+	finding.Disk: {
 		cause: "Writes to `data_dir` are slow or fail.",
 		impact: "every failover waits for a majority of voters to write to disk, and Raft elections fail if a " +
 			"write takes longer than 500 ms",
@@ -81,40 +83,40 @@ var hostCatalog = map[string]catalogEntry{
 			"(smartctl, dmesg)",
 		topic: "install.md#requirements",
 	},
-	"fabric": {
+	finding.Fabric: {
 		cause: "The host is a virtual machine of a cloud provider.",
 		impact: "most cloud networks deliver neither broadcasts nor gratuitous ARP, so a VIP is unreachable after " +
 			"a move until the provider's API is called",
 		advice: "if the findings lan and garp are broken, move the address with the provider's API from an `active` hook",
 		topic:  "clouds.md",
 	},
-	"fence": {
+	finding.Fence: {
 		cause:  "The BPF fence cannot be loaded, or the node uses the weaker `fence: lifetime`.",
 		impact: "the fence stops a host from using a VIP when its lease expires, even if the daemon hangs",
 		advice: "use fence: bpf, which needs Linux 5.8 or later (6.6 for tcx) with CONFIG_BPF_SYSCALL and CONFIG_NET_CLS_BPF",
 		topic:  "safety.md",
 	},
-	"host-mismatch": {
+	finding.HostMismatch: {
 		cause: "A group needs an interface, a subnet or a next hop that the host lacks, or conflicts with the " +
 			"host's routes, rules or fence.",
 		impact: "the node cannot serve the group as configured",
 		advice: "correct the host's network configuration or the group, or give the node priority 0 for the group",
 		topic:  "addresses.md",
 	},
-	"infiniband": {
+	finding.InfiniBand: {
 		cause: "The interface of a group is not Ethernet.",
 		impact: "takeovers are not announced, so neighbours keep sending to the previous owner until their cache " +
 			"expires, which can take minutes",
 		advice: "use an Ethernet interface, or notify the neighbours from an `active` hook",
 		topic:  "addresses.md",
 	},
-	"ipv6-disabled": {
+	finding.IPv6Disabled: {
 		cause:  "IPv6 is disabled on the interface of a group with IPv6 VIPs.",
 		impact: "this node cannot take over the group",
 		advice: "run `sysctl -w net.ipv6.conf.INTERFACE.disable_ipv6=0`, and remove the setting that disabled it",
 		topic:  "addresses.md",
 	},
-	"keep-connections": {
+	finding.KeepConnections: {
 		cause: "A group has `keep_connections`, but this node cannot relay some connections: its kernel is older than " +
 			"Linux 5.10, it routes clients through another interface than the VIP's, or a NIC beneath the VIP's " +
 			"interface has large receive offload (LRO) switched on, as is the default on Hyper-V. LRO is accepted " +
@@ -126,17 +128,17 @@ var hostCatalog = map[string]catalogEntry{
 			"permanent `ip rule add from VIP lookup TABLE`, unless all clients are on the VIP's LAN",
 		topic: "connections.md#requirements",
 	},
-	"kernel": {
+	finding.Kernel: {
 		cause: "Reports the kernel version.",
 		topic: "install.md",
 	},
-	"key-file": {
+	finding.KeyFile: {
 		cause:  "The cluster key or a TLS file of a node is missing or unusable.",
 		impact: "the daemon cannot start; a running daemon keeps the keys that it has loaded",
 		advice: "correct the file that the message names; `key_file` can be copied from another node",
 		topic:  "security.md",
 	},
-	"memory-lock": {
+	finding.MemoryLock: {
 		cause: "The daemon was not permitted to lock itself in memory.",
 		impact: "when the host is short of memory, the daemon can wait for the disk for longer than a lease, which " +
 			"causes a needless failover or delays a necessary one",
@@ -145,25 +147,25 @@ var hostCatalog = map[string]catalogEntry{
 		okText: "the daemons cannot be paged out",
 		topic:  "failover.md",
 	},
-	"new-devices": {
+	finding.NewDevices: {
 		cause: "The kernel has no nftables ARP support, which quorate uses to fence interfaces that are created " +
 			"while the daemon is down.",
 		impact: "Linux answers ARP for a VIP on every interface, and a new interface is not fenced until the daemon restarts",
 		advice: "load the nf_tables module (CONFIG_NF_TABLES_ARP), or let systemd restart a killed daemon immediately",
 		topic:  "safety.md",
 	},
-	"nonlocal-bind": {
+	finding.NonlocalBind: {
 		cause: "Reports that `net.ipv4.ip_nonlocal_bind` is 0. A service cannot bind to a VIP on a node that " +
 			"does not hold it.",
 		fix:   "let the service listen on all addresses, or set the sysctl to 1",
 		topic: "addresses.md",
 	},
-	"other-fence": {
+	finding.OtherFence: {
 		cause:  "The fence of another cluster on the same host blocks one of this cluster's VIPs.",
 		impact: "clients get no reply while this node holds the VIP",
 		advice: "use each VIP in only one cluster per host",
 	},
-	"packet-priority": {
+	finding.PacketPriority: {
 		cause: "An nftables rule sets the priority of outgoing packets after quorate has stored a mark in it, " +
 			"for example in an `egress` chain of the `netdev` family.",
 		impact: "if an interface changes its MAC address while the daemon is frozen or dead, this host can answer " +
@@ -172,27 +174,27 @@ var hostCatalog = map[string]catalogEntry{
 			"with a chain priority below 2147483645",
 		topic: "safety.md",
 	},
-	"program": {
+	finding.Program: {
 		cause:  "A program, user or CA file of a health check or hook is missing or unusable on a node.",
 		impact: "the health check or hook fails whenever it runs on that node",
 		advice: "install the same programs, users and files on every node that may hold the group",
 		topic:  "hooks.md",
 	},
-	"promote-secondaries": {
+	finding.PromoteSecondaries: {
 		cause: "The sysctl `promote_secondaries` is 0.",
 		impact: "when the interface's primary address is removed, for example by DHCP, the kernel also removes " +
 			"the VIPs in that subnet; quorate restores them, but connections may be interrupted",
 		advice: "run `sysctl -w net.ipv4.conf.all.promote_secondaries=1`, and persist it in /etc/sysctl.d",
 		topic:  "addresses.md",
 	},
-	"queue": {
+	finding.Queue: {
 		cause: "A queueing discipline on the interface can delay frames after they have passed the fence.",
 		impact: "after a failure the next owner waits for the queue to drain, and if the delay exceeds the " +
 			"maximum lease, this node cannot hold VIPs on the interface",
 		advice: "reduce the queue's limit or latency, or raise its rate (`tc -s qdisc show dev INTERFACE`)",
 		topic:  "safety.md",
 	},
-	"return-path": {
+	finding.ReturnPath: {
 		cause: "A route or policy routing rule sends traffic for the VIP's own subnet into a tunnel, or discards it. " +
 			"A VPN client that accepts a route to the local LAN does this.",
 		impact: "clients on the LAN resolve the VIP, but never receive a reply",
@@ -200,33 +202,33 @@ var hostCatalog = map[string]catalogEntry{
 			"`ip rule add to SUBNET lookup main priority 100`",
 		topic: "failover.md#lan-reachability",
 	},
-	"rp-filter": {
+	finding.RPFilter: {
 		cause:  "Strict reverse path filtering is enabled, and the route back to clients uses another interface.",
 		impact: "the kernel drops packets that arrive on a different interface than the replies would use",
 		advice: "add an address or route on that interface, or run `sysctl -w net.ipv4.conf.all.rp_filter=2 " +
 			"net.ipv4.conf.INTERFACE.rp_filter=2`",
 		topic: "addresses.md",
 	},
-	"script": {
+	finding.Script: {
 		cause: "A health check or hook appears to need something that the daemon's systemd sandbox denies, or " +
 			"depends on keepalived, or a health check can never fail.",
 		impact: "the command may behave differently under the daemon than in a shell",
 		advice: "change the command or the systemd unit; `quorate check` on that node says how",
 		topic:  "hooks.md",
 	},
-	"sock-destroy": {
+	finding.SockDestroy: {
 		cause:  "The kernel was built without `CONFIG_INET_DIAG_DESTROY`.",
 		impact: "TCP connections to a VIP cannot be reset when it moves, so clients wait for their own timeouts",
 		advice: "use a kernel with CONFIG_INET_DIAG_DESTROY=y",
 		topic:  "connections.md",
 	},
-	"time-namespace": {
+	finding.TimeNamespace: {
 		cause:  "The daemon runs in a time namespace with a clock offset.",
 		impact: "the fence compares deadlines with the host's clock, which differs from the clock of this process",
 		advice: "start the daemon outside that time namespace",
 		topic:  "safety.md",
 	},
-	"wrong-interface": {
+	finding.WrongInterface: {
 		cause: "A VIP is configured on one interface, but is in the subnet of another.",
 		impact: "takeovers are announced on the wrong LAN, so IPv4 clients keep sending to the previous owner until " +
 			"their cache expires, and IPv6 clients cannot resolve the VIP",

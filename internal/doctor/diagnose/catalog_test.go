@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -78,5 +79,24 @@ func TestCatalogIsComplete(t *testing.T) {
 		if e.impact != "" && e.advice == "" && e.fix == "" {
 			t.Errorf("catalog[%q] has an impact but neither advice nor a fix, want one of them", id)
 		}
+	}
+}
+
+// declaredIDs returns the constants of type finding.ID by name.
+func declaredIDs(t *testing.T) map[string]finding.ID {
+	t.Helper()
+	source := must.Get(os.ReadFile("../../finding/id.go"))(t)
+	ids := map[string]finding.ID{}
+	for _, m := range regexp.MustCompile(`(\w+) +ID = "(.*)"`).FindAllStringSubmatch(string(source), -1) {
+		ids[m[1]] = finding.ID(m[2])
+	}
+	return ids
+}
+
+// TestCatalogHasEveryID checks that the catalog and package finding list the same IDs, each once.
+func TestCatalogHasEveryID(t *testing.T) {
+	want := slices.Sorted(maps.Values(declaredIDs(t)))
+	if got := slices.Sorted(maps.Keys(catalog)); !slices.Equal(got, want) {
+		t.Errorf("the catalog has the IDs\n%q\nwant those that package finding declares:\n%q", got, want)
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/initsys"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
@@ -14,17 +15,18 @@ import (
 )
 
 // mismatchTexts holds the message and advice for each link state in which two nodes reject each
-// other. {node} is the node that differs, and {other} is the node that it differs from.
-var mismatchTexts = map[nodestatus.LinkState]struct{ message, advice string }{
-	"other-key": {"{node} has a different cluster key than {other}",
+// other. The state is also the ID of the finding. {node} is the node that differs, and {other} is
+// the node that it differs from.
+var mismatchTexts = map[finding.ID]struct{ message, advice string }{
+	finding.OtherKey: {"{node} has a different cluster key than {other}",
 		"copy the key_file of {other} to {node}, then restart quorate on {node}"},
-	"other-cluster": {"{node} has a different `cluster` name than {other}",
+	finding.OtherCluster: {"{node} has a different `cluster` name than {other}",
 		"set `cluster` on {node} to the name that {other} uses, then restart quorate on {node}"},
-	"other-version": {"{node} runs a version that is incompatible with that of {other}",
+	finding.OtherVersion: {"{node} runs a version that is incompatible with that of {other}",
 		"upgrade the older of the two: docs/upgrade.md"},
-	"other-formation": {"{node} and {other} belong to different clusters with the same name",
+	finding.OtherFormation: {"{node} and {other} belong to different clusters with the same name",
 		"wait until one cluster steps down, then run `quorate status` on its nodes"},
-	"bad-certificate": {"{node} and {other} reject each other's certificate",
+	finding.BadCertificate: {"{node} and {other} reject each other's certificate",
 		"renew the expired certificate; if none has expired, check the clocks"},
 }
 
@@ -32,24 +34,25 @@ var mismatchTexts = map[nodestatus.LinkState]struct{ message, advice string }{
 // resolves by itself. If several peers mismatch and none is healthy, this node is assumed to be the
 // misconfigured one. In a formed cluster, only unreachable members are considered.
 func findMismatch(s nodestatus.Status) (f Finding, found bool) {
-	state := nodestatus.LinkState("")
+	var id finding.ID
 	healthy := 0
 	var members, names, clusters []string
 	for _, l := range s.Links {
 		m, member := slicesx.Find(s.Members, func(m nodestatus.MemberStatus) bool { return m.Address == l.Address })
-		_, refused := mismatchTexts[l.State]
+		linkID := finding.ID(l.State)
+		_, refused := mismatchTexts[linkID]
 		switch {
 		case s.ClusterID != "" && !member:
 		case m.Alive || l.State == nodestatus.LinkOK:
 			healthy++
-		case refused && (state == "" || state == l.State):
-			state = l.State
+		case refused && (id == "" || id == linkID):
+			id = linkID
 			members = append(members, m.Name)
 			names = append(names, memberLabel(m, l.Address))
 			clusters = append(clusters, l.Cluster)
 		}
 	}
-	if state == "" {
+	if id == "" {
 		return f, false
 	}
 	differs := strings.Join(names, " and ")
@@ -63,22 +66,22 @@ func findMismatch(s nodestatus.Status) (f Finding, found bool) {
 	default: // one peer disagrees with this node, and only a third node could tell which is wrong
 		caveat = "; if this node is the misconfigured one, do the reverse"
 	}
-	text := mismatchTexts[state]
+	text := mismatchTexts[id]
 	if strings.Contains(text.advice, "{node}") { // other advice has no direction to reverse
 		text.advice += caveat
 	}
 	nodes := strings.NewReplacer("{node}", differs, "{other}", from)
-	f = newFinding(string(state), Warning, nodes.Replace(text.message), nodes.Replace(text.advice))
+	f = newFinding(id, finding.Warning, nodes.Replace(text.message), nodes.Replace(text.advice))
 	if peerCluster := clusters[0]; peerCluster != "" {
 		f.Message += fmt.Sprintf(": this node uses %q, and the peer %q", s.Cluster, peerCluster)
 	}
 	// The cluster uses certificates issued by the operator.
-	if state == "other-key" && !s.CertificateExpiry.IsZero() {
+	if id == finding.OtherKey && !s.CertificateExpiry.IsZero() {
 		f.Message = fmt.Sprintf("%s has a certificate from a different CA than %s", differs, from)
 		f.Advice = "use the same CA in the `tls` settings of all nodes: docs/security.md"
 	}
 	if !s.Quorum {
-		f.Grade = Outage
+		f.Severity = finding.Outage
 	}
 	f.peers = members
 	return f, true
@@ -102,12 +105,12 @@ func unformedFinding(s nodestatus.Status) Finding {
 	f := s.Formation
 	switch {
 	case f == nil:
-		return newFinding("quorum", Outage, fmt.Sprintf("the cluster is not formed yet (%s)", s.State),
+		return newFinding(finding.Quorum, finding.Outage, fmt.Sprintf("the cluster is not formed yet (%s)", s.State),
 			"start quorate on every node in `peers`; each must be reachable once to form the cluster").withCode(codeNotFormed)
 	case f.AwaitingQuorum:
-		return awaitingQuorumFinding(s).withCode(codeNoQuorum)
+		return awaitingQuorumFinding(s).withCode(CodeNoQuorum)
 	case f.Step == nodestatus.FormationPhase(election.StepJoin):
-		return newFinding("joining", Warning, "this node is joining its cluster: "+f.Reason,
+		return newFinding(finding.Joining, finding.Warning, "this node is joining its cluster: "+f.Reason,
 			"wait until `quorate members` shows READY yes")
 	}
 	advice := f.Hint
@@ -115,18 +118,19 @@ func unformedFinding(s nodestatus.Status) Finding {
 		f.Step == nodestatus.FormationPhase(election.StepWait) {
 		advice = firewallAdvice(unreachable...) + humanize.Prefixed("; ", advice)
 	}
-	return newFinding("quorum", Outage, "this node has not joined a cluster yet: "+f.Reason, advice).withCode(codeNotFormed)
+	message := "this node has not joined a cluster yet: " + f.Reason
+	return newFinding(finding.Quorum, finding.Outage, message, advice).withCode(codeNotFormed)
 }
 
 // addressGoneFinding reports that the node address is no longer configured on the host, so the
 // other nodes cannot reach this one.
 func addressGoneFinding(s nodestatus.Status) Finding {
-	f := newFinding("address-gone", Warning,
+	f := newFinding(finding.AddressGone, finding.Warning,
 		"this node's address is no longer configured on the host: "+s.NodeAddressMissing,
 		"add the address back to its interface; if the host's address has changed permanently, update `address` and "+
 			"`peers` as described in docs/nodes.md#change-the-ip-address-of-a-node").about(s.Node)
 	if !s.Quorum {
-		f.Grade = Outage
+		f.Severity = finding.Outage
 	}
 	return f
 }
@@ -154,21 +158,21 @@ func noQuorumFinding(s nodestatus.Status) Finding {
 			udpBlocked = append(udpBlocked, m)
 		}
 	}
-	f := newFinding("quorum", Outage,
+	f := newFinding(finding.Quorum, finding.Outage,
 		"no quorum: this node cannot reach a majority of voters, so it cannot hold or move VIPs",
 		"start the unreachable nodes, or fix the network to them; "+
-			"if a majority is permanently lost, see `quorate recover --help`").withCode(codeNoQuorum)
+			"if a majority is permanently lost, see `quorate recover --help`").withCode(CodeNoQuorum)
 	if slices.ContainsFunc(s.VIPs, func(v nodestatus.VIPStatus) bool { return v.Unconfirmed }) {
 		// A group that is held without a quorum has an Unsafe finding. Give the loss of quorum the
-		// same grade, so that the cause sorts before its symptoms.
-		f.Grade = Unsafe
+		// same severity, so that the cause sorts before its symptoms.
+		f.Severity = finding.Unsafe
 	}
 	if unreachable == nil {
 		return f
 	}
 	f.Message = fmt.Sprintf("no quorum: %s unreachable, so this node cannot hold or move VIPs",
 		joinWithVerb(unreachable))
-	if f.Grade == Unsafe {
+	if f.Severity == finding.Unsafe {
 		f.Message = fmt.Sprintf("no quorum: %s unreachable, and may hold the same VIPs that this node holds without quorum",
 			joinWithVerb(unreachable))
 	}
@@ -218,9 +222,9 @@ func unreachableFinding(s nodestatus.Status, m nodestatus.MemberStatus) Finding 
 	}
 	advice := fmt.Sprintf("check its host and %s on it, and %s; if it is permanently lost: %s",
 		service.Status(), firewallAdvice(m.Address), lostAdvice)
-	f := newFinding("node-silent", Warning, "node "+name+" is unreachable", advice).about(m.Name)
+	f := newFinding(finding.NodeSilent, finding.Warning, "node "+name+" is unreachable", advice).about(m.Name)
 	if m.Voter && FaultTolerance(s.AllVoters()) < 1 {
-		f.Grade = Broken
+		f.Severity = finding.Broken
 	}
 	switch link := linkStateTo(s, m.Address); {
 	case m.ReplacedBy != "":
@@ -232,7 +236,7 @@ func unreachableFinding(s nodestatus.Status, m nodestatus.MemberStatus) Finding 
 		f.Advice = udpBlockedAdvice(s, m)
 	case !m.Voter && m.Version != "" && !mayLeave(m):
 		// The node is visible through gossip, but does not take part in leases yet.
-		f = newFinding("joining", Warning, "node "+name+" is joining",
+		f = newFinding(finding.Joining, finding.Warning, "node "+name+" is joining",
 			"wait until `quorate members` shows READY yes").about(m.Name)
 	case m.Indirect:
 		f.Subject = nodestatus.Subject{Node: s.Node, To: m.Name}

@@ -3,6 +3,7 @@ package diagnose
 import (
 	"slices"
 
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/nodestatus"
 )
 
@@ -17,7 +18,7 @@ type Caveats struct {
 
 // A HostSetting is a setting that would keep clients from reaching some VIPs on a node.
 type HostSetting struct {
-	ID string // of the finding
+	ID finding.ID
 	// Addresses lists the affected VIPs. It is empty if they are unknown.
 	Addresses []string
 	// IsTruncated means that Addresses is incomplete, so that any VIP may be affected.
@@ -25,8 +26,9 @@ type HostSetting struct {
 }
 
 // settingIDs lists the IDs that a nodestatus.SettingStatus can have.
-var settingIDs = []string{
-	"arp-ignore", "infiniband", "ipv6-disabled", "return-path", "rp-filter", SourceNATID, "wrong-interface",
+var settingIDs = []finding.ID{
+	finding.ARPIgnore, finding.InfiniBand, finding.IPv6Disabled, finding.ReturnPath, finding.RPFilter,
+	finding.SourceNAT, finding.WrongInterface,
 }
 
 // hasClearLoss reports whether the path to m loses packets beyond doubt. Renewals in flight count as lost
@@ -47,9 +49,9 @@ func CaveatsOf(s *nodestatus.Status, m nodestatus.MemberStatus) (c Caveats) {
 	}
 	for _, r := range m.Findings {
 		switch {
-		case r.ID == "packet-loss":
+		case r.ID == finding.PacketLoss:
 			c.Lossy = true
-		case r.ID == "duplicate-address":
+		case r.ID == finding.DuplicateAddress:
 			c.TakenAddress = true
 		case slices.Contains(settingIDs, r.ID):
 			c.Settings = append(c.Settings, HostSetting{r.ID, r.Addresses, r.MoreAddresses})

@@ -6,15 +6,17 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 // TestSettingIDs checks that the forecast recognizes every host setting that a peer can report.
 func TestSettingIDs(t *testing.T) {
 	source := must.Get(os.ReadFile("probe_host.go"))(t)
-	want := []string{SourceNATID}
-	for _, call := range regexp.MustCompile(`addBlockingSetting\("([a-z0-9-]+)"`).FindAllSubmatch(source, -1) {
-		want = append(want, string(call[1]))
+	declared := declaredIDs(t)
+	want := []finding.ID{finding.SourceNAT}
+	for _, call := range regexp.MustCompile(`addBlockingSetting\(finding\.(\w+)`).FindAllSubmatch(source, -1) {
+		want = append(want, declared[string(call[1])])
 	}
 	slices.Sort(want)
 	if want = slices.Compact(want); !slices.Equal(settingIDs, want) {

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/nodestatus"
 )
 
@@ -40,33 +41,33 @@ func healthyStatus() nodestatus.Status {
 func TestMostSevereFirst(t *testing.T) {
 	for name, tc := range map[string]struct {
 		change  func(*nodestatus.Status)
-		want    Grade
+		want    finding.Severity
 		message string
 		basis   string
 	}{
-		"healthy": {func(*nodestatus.Status) {}, Healthy, "all VIPs are up",
+		"healthy": {func(*nodestatus.Status) {}, finding.OK, "all VIPs are up",
 			"3 of 3 voters reachable, tolerates 1 failure; fence bpf; lease 250 ms, at least 231 ms remaining"},
-		"a node is unreachable": {func(s *nodestatus.Status) { s.Members[2].Alive = false }, Warning, "node n3",
+		"a node is unreachable": {func(s *nodestatus.Status) { s.Members[2].Alive = false }, finding.Warning, "node n3",
 			"2 of 3 voters reachable, no fault tolerance"},
 		"a check fails on a backup": {func(s *nodestatus.Status) {
 			s.Members[2].Ineligible = map[string][]string{"check-failed": {"a", "b", "c", "d"}}
-		}, Warning, "node n3 is ineligible to take over a, b, c, d: check-failed", "3 of 3"},
+		}, finding.Warning, "node n3 is ineligible to take over a, b, c, d: check-failed", "3 of 3"},
 		"a group gets its first owner": {func(s *nodestatus.Status) {
 			s.VIPs[0] = nodestatus.VIPStatus{Name: "web", State: nodestatus.GroupUnowned, New: true}
-		}, Warning,
+		}, finding.Warning,
 			"web: the group is new", "3 of 3"},
 		"a group has just moved": {func(s *nodestatus.Status) {
 			s.VIPs[1].Open = false
 			s.VIPs[1].Moving = true
-		}, Healthy, "all VIPs are up", "3 of 3"},
+		}, finding.OK, "all VIPs are up", "3 of 3"},
 		"the leader is unreachable": {func(s *nodestatus.Status) {
 			s.Leader = ""
 			s.Members[1].Alive = false
-		}, Warning, "node n2", "2 of 3"},
+		}, finding.Warning, "node n2", "2 of 3"},
 		"the owner is not operational": {func(s *nodestatus.Status) {
 			s.Members[1].UnableReason = "its disk is full"
 			s.VIPs[1].Open = false
-		}, Outage,
+		}, finding.Outage,
 			"node n2 is reachable but not operational: its disk is full; the VIPs of database are down", "3 of 3"},
 		"held without quorum": {func(s *nodestatus.Status) {
 			s.Instance = "1"
@@ -75,44 +76,44 @@ func TestMostSevereFirst(t *testing.T) {
 			s.VIPs[0].Problem = "held without proof"
 			s.Members[1].Alive = false
 			s.Members[2].Alive = false
-		}, Unsafe, "no quorum: n2 and n3 are unreachable, and may hold", "1 of 3"},
+		}, finding.Unsafe, "no quorum: n2 and n3 are unreachable, and may hold", "1 of 3"},
 		"a group is down, and a node is unreachable": {func(s *nodestatus.Status) {
 			s.Members[1].Alive = false
 			s.VIPs[1].Open = false
-		}, Outage,
+		}, finding.Outage,
 			"node n2 () is unreachable; the VIPs of database are down", "2 of 3"},
 		"this node has just started": {func(s *nodestatus.Status) {
 			s.Ready = false
 			s.Leader = ""
 			s.Members[1].Alive = false
-		}, Warning,
+		}, finding.Warning,
 			"this node does not confirm leases yet", "2 of 3"},
 		"address conflict, and a group is down": {func(s *nodestatus.Status) {
 			s.VIPs[0].Claims = []nodestatus.ClaimStatus{
 				{Address: "10.0.0.200", MAC: "02::9", Count: 1, LastAgoMS: nodestatus.MaxClaimAgeMS - 1},
 			}
 			s.VIPs[1].Open = false
-		}, Unsafe, "web: address conflict: another host", "3 of 3"},
+		}, finding.Unsafe, "web: address conflict: another host", "3 of 3"},
 		"old address conflict": {func(s *nodestatus.Status) {
 			s.VIPs[0].Claims = []nodestatus.ClaimStatus{{LastAgoMS: nodestatus.MaxClaimAgeMS}}
-		}, Healthy, "all VIPs are up", "3 of 3"},
+		}, finding.OK, "all VIPs are up", "3 of 3"},
 		"one voter is cut off by TCP": {func(s *nodestatus.Status) {
 			s.Members[0].UnreachableVoters = []string{"n3"}
 			s.Members[1].UnreachableVoters = []string{"n3"}
 			s.Members[2].UnreachableVoters = []string{"n1", "n2"}
-		}, Warning, "cannot connect over TCP: n1 → n3, n2 → n3, n3 → n1, n3 → n2; if a voter fails",
+		}, finding.Warning, "cannot connect over TCP: n1 → n3, n2 → n3, n3 → n1, n3 → n2; if a voter fails",
 			"3 of 3 voters reachable, no fault tolerance"},
 		"VIP added manually on another node": {func(s *nodestatus.Status) {
 			s.VIPs[1].ManuallyAddedOn = []string{"n3"}
 			s.VIPs[1].Addresses = []string{"10.0.0.201/24"}
-		}, Warning,
+		}, finding.Warning,
 			"database: a VIP (10.0.0.201/24) is also configured on n3", "3 of 3"},
 		"a sysctl blocks clients": {func(s *nodestatus.Status) {
 			s.VIPs[0].Addresses = []string{"10.0.0.200/24"}
 			s.Settings = []nodestatus.SettingStatus{
 				{ID: "arp-ignore", Addresses: []string{"10.0.0.200"}, Description: "arp_ignore is 8"},
 			}
-		}, Outage, "web: clients get no reply: arp_ignore is 8", "3 of 3"},
+		}, finding.Outage, "web: clients get no reply: arp_ignore is 8", "3 of 3"},
 		"only the next failover is at risk": {func(s *nodestatus.Status) {
 			f := &doctor.Facts{
 				Interfaces: []doctor.Interface{
@@ -128,36 +129,36 @@ func TestMostSevereFirst(t *testing.T) {
 			}
 			s.VIPs[0].Addresses = []string{"10.0.0.200/24"}
 			s.Settings = BlockingSettings(f)
-		}, Warning, "ib0 is not an Ethernet interface", "3 of 3"},
-		"two nodes are left": {func(s *nodestatus.Status) { s.Members = s.Members[:2] }, Warning,
+		}, finding.Warning, "ib0 is not an Ethernet interface", "3 of 3"},
+		"two nodes are left": {func(s *nodestatus.Status) { s.Members = s.Members[:2] }, finding.Warning,
 			"the cluster has two nodes", "2 of 2 voters reachable, no fault tolerance"},
 		"the witness has not joined yet": {func(s *nodestatus.Status) {
 			s.Members = s.Members[:2]
 			s.Witness = "198.51.100.7:7950"
-		}, Warning,
+		}, finding.Warning,
 			"the witness at 198.51.100.7:7950 is not a voter yet", "2 of 2 voters reachable, no fault tolerance"},
-		"the third node is not a voter yet": {func(s *nodestatus.Status) { s.Members[2].Voter = false }, Warning,
+		"the third node is not a voter yet": {func(s *nodestatus.Status) { s.Members[2].Voter = false }, finding.Warning,
 			"node n3 is not a voter yet", "2 of 2 voters reachable, no fault tolerance"},
-		"no majority": {func(s *nodestatus.Status) { s.Quorum = false }, Outage, "no quorum", "3 of 3"},
+		"no majority": {func(s *nodestatus.Status) { s.Quorum = false }, finding.Outage, "no quorum", "3 of 3"},
 		"not formed": {func(s *nodestatus.Status) {
 			*s = nodestatus.Status{Node: "n1", State: "pledging"}
-		}, Outage, "not formed yet (pledging)", "no cluster, seen from n1: no voters known"},
+		}, finding.Outage, "not formed yet (pledging)", "no cluster, seen from n1: no voters known"},
 		"removed": {func(s *nodestatus.Status) {
 			*s = nodestatus.Status{State: "removed", Problems: []string{"stop it"}}
-		}, Warning, "stop it", "no cluster"},
+		}, finding.Warning, "stop it", "no cluster"},
 		"standalone VRRP router": {func(s *nodestatus.Status) {
 			*s = nodestatus.Status{Node: "n1", Election: nodestatus.ElectionVRRP}
-		}, Healthy, "VRRP is running", "cannot guarantee a single owner"},
-		"shadow mode": {func(s *nodestatus.Status) { s.Shadow = true }, Healthy, "all VIPs would be up",
+		}, finding.OK, "VRRP is running", "cannot guarantee a single owner"},
+		"shadow mode": {func(s *nodestatus.Status) { s.Shadow = true }, finding.OK, "all VIPs would be up",
 			"3 of 3"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := healthyStatus()
 			tc.change(&s)
 			got := Summarize(s, Findings(s))
-			if got.Grade != tc.want || !strings.Contains(got.Message, tc.message) ||
+			if got.Verdict != tc.want || !strings.Contains(got.Message, tc.message) ||
 				!strings.Contains(got.Basis, tc.basis) {
-				t.Errorf("Summarize() = %+v, want grade %s, a message with %q and a basis with %q",
+				t.Errorf("Summarize() = %+v, want severity %s, a message with %q and a basis with %q",
 					got, tc.want, tc.message, tc.basis)
 			}
 		})
@@ -191,21 +192,21 @@ func TestIdenticalGroupFindingsAreMerged(t *testing.T) {
 	s.VIPs[0].Owner = ""
 	want := []Finding{
 		{
-			ID:      "group",
-			Grade:   Outage,
-			Code:    codeUnowned,
-			Group:   "web",
-			Message: "web: the VIP is down: no node owns it",
-			Advice:  "quorate explain web",
-			Page:    "docs/findings.md#group",
+			ID:       "group",
+			Severity: finding.Outage,
+			Code:     codeUnowned,
+			Group:    "web",
+			Message:  "web: the VIP is down: no node owns it",
+			Advice:   "quorate explain web",
+			Page:     "docs/findings.md#group",
 		},
 		{
-			ID:      "group",
-			Grade:   Outage,
-			Code:    codeNeverOwned,
-			Message: "998 of 1000 groups, such as g0: the VIP is down: no owner has been assigned yet",
-			Advice:  batchedAssignmentAdvice,
-			Page:    "docs/findings.md#group",
+			ID:       "group",
+			Severity: finding.Outage,
+			Code:     CodeNeverOwned,
+			Message:  "998 of 1000 groups, such as g0: the VIP is down: no owner has been assigned yet",
+			Advice:   batchedAssignmentAdvice,
+			Page:     "docs/findings.md#group",
 		},
 	}
 	equal := func(a, b Finding) bool {

@@ -7,12 +7,15 @@ import (
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 type codes = []nodestatus.Code
+
+func codesOf(ids ...finding.ID) codes { return slicesx.Map(ids, codeOf) }
 
 // An explanation states that a finding with one of the codes in causes explains a finding with one of
 // the codes in effects, if their subjects are related.
@@ -22,48 +25,50 @@ type explanation struct {
 }
 
 // mismatchCodes are the codes of the findings about nodes that reject each other.
-var mismatchCodes = slicesx.Map(slices.Sorted(maps.Keys(mismatchTexts)),
-	func(s nodestatus.LinkState) nodestatus.Code { return nodestatus.Code(s) })
+var mismatchCodes = codesOf(slices.Sorted(maps.Keys(mismatchTexts))...)
 
 // explanations lists which findings explain which others. An effect disappears from the text, so an
 // entry belongs here only if the effect tells the operator nothing more to do. A code occurs as an
 // effect only in entries before those in which it is a cause.
 var explanations = []explanation{
 	// The causes that doctor's probes find.
-	{codes{"config", "key-file", "address-gone", "by-hand"}, codes{"daemon"}, sameNode},
-	{codes{"config"}, codes{nodestatus.CodeReloadIncomplete}, sameNode},
-	{codes{"capabilities"}, codes{"fence"}, preventsFence},
-	{codes{doctor.CodeCheckProgram}, codes{"check", unfitCode(election.UnfitCheckFailed.String())}, sameNode},
-	{codes{"device"}, codes{"host-mismatch", "no-lan"}, sameNode},
-	{codes{"device"}, ineligibleCodes(election.UnfitNoDevice, election.UnfitNoCarrier), sameNode},
-	{codes{"device"}, ineligibleCodes(election.UnfitNoLAN, election.UnfitCutOff), sameNode},
-	{codes{"host-mismatch"}, ineligibleCodes(election.UnfitNoDevice, election.UnfitKernelRefused), sameNode},
-	{codes{"ipv6-disabled"}, ineligibleCodes(election.UnfitKernelRefused, election.UnfitNoAdvertSource), sameNode},
-	{codes{"tcp", "udp"}, codes{"node-silent"}, breaksPath},
-	{codes{"udp"}, codes{"node-unable"}, breaksPath},
-	{codes{"disk"}, codes{"node-unable"}, breaksNode},
-	{codes{"tcp"}, codes{codeNoLeader}, isProbedPath},
-	{codes{"lan"}, ineligibleCodes(election.UnfitNoLAN, election.UnfitCutOff), breaksPath},
-	{codes{"other-fence", "forged-mac"}, codes{"unanswered"}, fromNode},
-	{codes{"network-path"}, codes{"single-path"}, anySubject},
-	{codes{"second-network"}, codes{nodestatus.CodeNoSecondAddress}, sameNode},
+	{codesOf(finding.Config, finding.KeyFile, finding.AddressGone, finding.ByHand), codesOf(finding.Daemon), sameNode},
+	{codesOf(finding.Config), codes{nodestatus.CodeReloadIncomplete}, sameNode},
+	{codesOf(finding.Capabilities), codesOf(finding.Fence), preventsFence},
+	{codes{doctor.CodeCheckProgram}, codes{codeOf(finding.Check), unfitCode(election.UnfitCheckFailed.String())},
+		sameNode},
+	{codesOf(finding.Device), codesOf(finding.HostMismatch, finding.NoLAN), sameNode},
+	{codesOf(finding.Device), ineligibleCodes(election.UnfitNoDevice, election.UnfitNoCarrier), sameNode},
+	{codesOf(finding.Device), ineligibleCodes(election.UnfitNoLAN, election.UnfitCutOff), sameNode},
+	{codesOf(finding.HostMismatch), ineligibleCodes(election.UnfitNoDevice, election.UnfitKernelRefused), sameNode},
+	{codesOf(finding.IPv6Disabled), ineligibleCodes(election.UnfitKernelRefused, election.UnfitNoAdvertSource),
+		sameNode},
+	{codesOf(finding.TCP, finding.UDP), codesOf(finding.NodeSilent), breaksPath},
+	{codesOf(finding.UDP), codesOf(finding.NodeUnable), breaksPath},
+	{codesOf(finding.Disk), codesOf(finding.NodeUnable), breaksNode},
+	{codesOf(finding.TCP), codes{codeNoLeader}, isProbedPath},
+	{codesOf(finding.LAN), ineligibleCodes(election.UnfitNoLAN, election.UnfitCutOff), breaksPath},
+	{codesOf(finding.OtherFence, finding.ForgedMAC), codesOf(finding.Unanswered), fromNode},
+	{codesOf(finding.NetworkPath), codesOf(finding.SinglePath), anySubject},
+	{codesOf(finding.SecondNetwork), codes{nodestatus.CodeNoSecondAddress}, sameNode},
 
 	// The causes that the status shows too.
-	{mismatchCodes, codes{codeNoQuorum, codeNotFormed, "joining"}, anySubject},
-	{mismatchCodes, codes{"node-silent"}, sameNode},
-	{codes{"address-gone"}, codes{codeNoQuorum, codeNotFormed, "joining", "node-silent"}, anySubject},
-	{codes{"addresses-changed"}, codes{codeNoQuorum, codeNotFormed, codeNoLeader, "node-unable",
+	{mismatchCodes, codes{CodeNoQuorum, codeNotFormed, codeOf(finding.Joining)}, anySubject},
+	{mismatchCodes, codesOf(finding.NodeSilent), sameNode},
+	{codesOf(finding.AddressGone),
+		codes{CodeNoQuorum, codeNotFormed, codeOf(finding.Joining), codeOf(finding.NodeSilent)}, anySubject},
+	{codesOf(finding.AddressesChanged), codes{CodeNoQuorum, codeNotFormed, codeNoLeader, codeOf(finding.NodeUnable),
 		nodestatus.CodeAddressNotRegistered, nodestatus.CodeNotOperational}, anySubject},
-	{codes{"addresses-changed"}, codes{"node-silent"}, sameNode},
-	{codes{codeNoQuorum}, codes{codeVIPUnknown, "not-ready"}, anySubject},
-	{codes{"address-gone"}, codes{nodestatus.CodeNotOperational}, sameNode},
-	{codes{"node-silent", "node-unable"}, codes{codeOwnerNotServing}, sameNode},
-	{codes{"node-silent"}, codes{"standby"}, isOnlyStandby},
-	{codes{nodestatus.CodeDiskFailed}, codes{nodestatus.CodeLeaseBoundNotSaved, "not-ready"}, sameNode},
+	{codesOf(finding.AddressesChanged), codesOf(finding.NodeSilent), sameNode},
+	{codes{CodeNoQuorum}, codes{codeVIPUnknown, codeOf(finding.NotReady)}, anySubject},
+	{codesOf(finding.AddressGone), codes{nodestatus.CodeNotOperational}, sameNode},
+	{codesOf(finding.NodeSilent, finding.NodeUnable), codes{codeOwnerNotServing}, sameNode},
+	{codesOf(finding.NodeSilent), codesOf(finding.Standby), isOnlyStandby},
+	{codes{nodestatus.CodeDiskFailed}, codes{nodestatus.CodeLeaseBoundNotSaved, codeOf(finding.NotReady)}, sameNode},
 	{codes{nodestatus.CodeFenceDetached}, codes{nodestatus.IneligibleCode(election.UnfitKernelRefused)}, sameNode},
 	{codes{nodestatus.CodeManualVIP}, codes{nodestatus.IneligibleCode(election.UnfitManualAddress)}, sameNode},
-	{codes{nodestatus.CodeWitnessNotRegistered}, codes{"witness"}, anySubject},
-	{codes{"arp-ignore", "rp-filter"}, codes{"unanswered"}, sameNode},
+	{codes{nodestatus.CodeWitnessNotRegistered}, codesOf(finding.Witness), anySubject},
+	{codesOf(finding.ARPIgnore, finding.RPFilter), codesOf(finding.Unanswered), sameNode},
 	{codes{codeSuccessorMissing}, codes{codeVotersMissing}, anySubject},
 }
 
@@ -94,7 +99,7 @@ func fromNode(cause, effect *Finding) bool { return cause.Node == effect.Node }
 
 // preventsFence excludes the warning about fence: lifetime, which is a setting and not a failure.
 func preventsFence(cause, effect *Finding) bool {
-	return effect.Grade != Warning && sameNode(cause, effect)
+	return effect.Severity != finding.Warning && sameNode(cause, effect)
 }
 
 func isProbedPath(cause, _ *Finding) bool { return cause.To != "" }
@@ -102,42 +107,43 @@ func isProbedPath(cause, _ *Finding) bool { return cause.To != "" }
 // breaksNode reports whether the cause is a failure of the effect's node. An effect that is an outage
 // stays visible, because it names the VIPs that are down.
 func breaksNode(cause, effect *Finding) bool {
-	return cause.Grade >= Broken && effect.Grade < Outage && sameNode(cause, effect)
+	return cause.Severity >= finding.Broken && effect.Severity < finding.Outage && sameNode(cause, effect)
 }
 
 // breaksPath is like breaksNode for a failed path to or from the effect's node. If the effect is about
 // a path too, both must be between the same nodes.
 func breaksPath(cause, effect *Finding) bool {
 	isEnd := func(node string) bool { return node == cause.Node || node == cause.To }
-	return cause.To != "" && effect.Grade < Outage && isEnd(effect.Node) && (effect.To == "" || isEnd(effect.To))
+	isOnPath := isEnd(effect.Node) && (effect.To == "" || isEnd(effect.To))
+	return cause.To != "" && effect.Severity < finding.Outage && isOnPath
 }
 
 // isOnlyStandby reports whether the cause is about the one node that could otherwise take over. The
 // note that a VRRP router outside the cluster will do so stays visible.
 func isOnlyStandby(cause, effect *Finding) bool {
-	return effect.Grade > Note && cause.To == "" && slices.Equal(effect.peers, []string{cause.Node})
+	return effect.Severity > finding.Note && cause.To == "" && slices.Equal(effect.peers, []string{cause.Node})
 }
 
 // clientFacing are the codes of the warnings during which clients may not be served although the
 // VIPs are up.
-var clientFacing = codes{codeOwnerFailing, codeOwnerLowered, "hook-failed"}
+var clientFacing = codes{codeOwnerFailing, codeOwnerLowered, codeOf(finding.HookFailed)}
 
-// urgency ranks findings by grade, except that a warning about the clients' service comes before the
+// urgency ranks findings by severity, except that a warning about the clients' service comes before the
 // findings about the next failover. Greater values are more urgent.
 func (f *Finding) urgency() int {
-	if f.Grade == Warning && slices.Contains(clientFacing, f.Code) {
-		return 2*int(Broken) + 1
+	if f.Severity == finding.Warning && slices.Contains(clientFacing, f.Code) {
+		return 2*int(finding.Broken) + 1
 	}
-	return 2 * int(f.Grade)
+	return 2 * int(f.Severity)
 }
 
-// linkCauses sets CausedBy in the findings. severity maps a grade to the scale that the reader sees.
+// linkCauses sets CausedBy in the findings. shown maps a severity to the one that the reader sees.
 // A finding never explains a more severe one, so the root causes always justify the verdict. A cause
 // hides its effects, and so takes over their remedy.
-func linkCauses[S cmp.Ordered](all []Finding, severity func(Grade) S) {
+func linkCauses(all []Finding, shown func(finding.Severity) finding.Severity) {
 	byCode := map[nodestatus.Code][]*Finding{}
 	for i := range all {
-		if f := &all[i]; f.Grade > Healthy {
+		if f := &all[i]; f.Severity > finding.OK {
 			byCode[f.Code] = append(byCode[f.Code], f)
 		}
 	}
@@ -151,7 +157,7 @@ func linkCauses[S cmp.Ordered](all []Finding, severity func(Grade) S) {
 		causes := withCodes(e.causes)
 		for _, effect := range withCodes(e.effects) {
 			for _, cause := range causes {
-				explains := severity(cause.Grade) >= severity(effect.Grade) && e.related(cause, effect)
+				explains := shown(cause.Severity) >= shown(effect.Severity) && e.related(cause, effect)
 				if explains && !slices.Contains(effect.CausedBy, cause.Code) {
 					effect.CausedBy = append(effect.CausedBy, cause.Code)
 					effect.Advice = cause.Advice // its own advice assumes that the cause is unknown
@@ -171,7 +177,7 @@ func linkCauses[S cmp.Ordered](all []Finding, severity func(Grade) S) {
 func sortFindings(all []Finding) {
 	slices.SortStableFunc(all, func(a, b Finding) int {
 		return cmp.Or(
-			cmp.Compare(b.Grade.verdict(), a.Grade.verdict()),
+			cmp.Compare(b.Severity.Verdict(), a.Severity.Verdict()),
 			cmp.Compare(min(len(a.CausedBy), 1), min(len(b.CausedBy), 1)),
 			cmp.Compare(b.urgency(), a.urgency()),
 		)

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/slicesx"
@@ -105,7 +105,7 @@ func TestCausesAndOrder(t *testing.T) {
 }
 
 // TestHeadlineJustifiesVerdict combines the incidents in pairs. The first finding must have the
-// verdict's grade, and every cause must come before its effects.
+// verdict's severity, and every cause must come before its effects.
 func TestHeadlineJustifiesVerdict(t *testing.T) {
 	for firstName, first := range incidents {
 		for secondName, second := range incidents {
@@ -113,8 +113,8 @@ func TestHeadlineJustifiesVerdict(t *testing.T) {
 			first.change(&s)
 			second.change(&s)
 			all := Findings(s)
-			if got, want := all[0].Grade.verdict(), WorstGrade(all); got != want {
-				t.Errorf("%s, and %s: the first finding has grade %s, want %s", firstName, secondName, got, want)
+			if got, want := all[0].Severity.Verdict(), Verdict(all); got != want {
+				t.Errorf("%s, and %s: the first finding has severity %s, want %s", firstName, secondName, got, want)
 			}
 			for i, f := range all {
 				isCause := func(c Finding) bool { return slices.Contains(f.CausedBy, c.Code) }
@@ -142,9 +142,11 @@ func TestExplanationsHaveNoCycle(t *testing.T) {
 
 // TestProbeCauses checks which findings doctor hides, and which similar ones stay visible.
 func TestProbeCauses(t *testing.T) {
-	on := func(node, code string, g Grade) Finding { return newFinding(code, g, "", "").about(node) }
+	on := func(node, code string, s finding.Severity) Finding {
+		return newFinding(finding.ID(code), s, "", "").about(node)
+	}
 	path := func(from, to, code string) Finding {
-		f := on(from, code, Broken)
+		f := on(from, code, finding.Broken)
 		f.To = to
 		return f
 	}
@@ -157,36 +159,36 @@ func TestProbeCauses(t *testing.T) {
 		cause, effect Finding
 		want          bool
 	}{
-		{on("n1", "key-file", Broken), on("n1", "daemon", Broken), true},
-		{on("n1", "by-hand", Warning), on("n1", "daemon", Broken), false},
-		{on("n1", "config", Warning), on("n1", "reload-incomplete", Warning), true},
-		{on("n1", "capabilities", Broken), on("n1", "fence", Note), true},
-		{on("n1", "capabilities", Broken), on("n1", "fence", Warning), false},
-		{on("n2", "check-program", Broken), on("n2", "unfit-check-failed", Warning), true},
-		{on("n2", "check-program", Broken), on("n2", "owner-failing", Warning), false},
-		{on("n2", "program", Broken), on("n2", "stop-hook-failed", Warning), false},
-		{on("n2", "device", Broken), on("n2", "unfit-no-carrier", Warning), true},
-		{on("n2", "device", Broken), on("n3", "unfit-no-carrier", Warning), false},
-		{on("n2", "device", Broken), on("n2", "unfit-check-failed", Warning), false},
-		{on("n2", "device", Healthy), on("n2", "unfit-no-carrier", Warning), false},
-		{on("n2", "disk", Broken), on("n2", "node-unable", Warning), true},
-		{on("n2", "disk", Warning), on("n2", "node-unable", Warning), false},
-		{path("n1", "n2", "tcp"), on("n2", "node-silent", Broken), true},
-		{path("n1", "n2", "tcp"), on("n2", "node-silent", Outage), false},
-		{path("n1", "n2", "tcp"), on("n3", "node-silent", Broken), false},
+		{on("n1", "key-file", finding.Broken), on("n1", "daemon", finding.Broken), true},
+		{on("n1", "by-hand", finding.Warning), on("n1", "daemon", finding.Broken), false},
+		{on("n1", "config", finding.Warning), on("n1", "reload-incomplete", finding.Warning), true},
+		{on("n1", "capabilities", finding.Broken), on("n1", "fence", finding.Note), true},
+		{on("n1", "capabilities", finding.Broken), on("n1", "fence", finding.Warning), false},
+		{on("n2", "check-program", finding.Broken), on("n2", "unfit-check-failed", finding.Warning), true},
+		{on("n2", "check-program", finding.Broken), on("n2", "owner-failing", finding.Warning), false},
+		{on("n2", "program", finding.Broken), on("n2", "stop-hook-failed", finding.Warning), false},
+		{on("n2", "device", finding.Broken), on("n2", "unfit-no-carrier", finding.Warning), true},
+		{on("n2", "device", finding.Broken), on("n3", "unfit-no-carrier", finding.Warning), false},
+		{on("n2", "device", finding.Broken), on("n2", "unfit-check-failed", finding.Warning), false},
+		{on("n2", "device", finding.OK), on("n2", "unfit-no-carrier", finding.Warning), false},
+		{on("n2", "disk", finding.Broken), on("n2", "node-unable", finding.Warning), true},
+		{on("n2", "disk", finding.Warning), on("n2", "node-unable", finding.Warning), false},
+		{path("n1", "n2", "tcp"), on("n2", "node-silent", finding.Broken), true},
+		{path("n1", "n2", "tcp"), on("n2", "node-silent", finding.Outage), false},
+		{path("n1", "n2", "tcp"), on("n3", "node-silent", finding.Broken), false},
 		{path("n2", "n1", "udp"), path("n1", "n2", "node-silent"), true},
 		{path("n2", "n1", "udp"), path("n1", "n3", "node-silent"), false},
-		{path("n1", "n2", "lan"), on("n2", "no-lan", Warning), true},
-		{path("n1", "n2", "forged-mac"), on("n1", "unanswered", Outage), true},
-		{path("n1", "n2", "forged-mac"), on("n2", "unanswered", Outage), false},
-		{on("n2", "node-silent", Broken), noStandby(n2), true},
-		{on("n2", "node-silent", Broken), noStandby(n2, drained), false},
+		{path("n1", "n2", "lan"), on("n2", "no-lan", finding.Warning), true},
+		{path("n1", "n2", "forged-mac"), on("n1", "unanswered", finding.Outage), true},
+		{path("n1", "n2", "forged-mac"), on("n2", "unanswered", finding.Outage), false},
+		{on("n2", "node-silent", finding.Broken), noStandby(n2), true},
+		{on("n2", "node-silent", finding.Broken), noStandby(n2, drained), false},
 	} {
 		all := []Finding{tc.cause, tc.effect}
-		linkCauses(all, func(g Grade) doctor.Severity { return gradeTable[g].next })
+		linkCauses(all, finding.Severity.ForDoctor)
 		if got := len(all[1].CausedBy) > 0; got != tc.want {
-			t.Errorf("%s %v (grade %d) explains %s %v (grade %d): %t, want %t", tc.cause.Code, tc.cause.Subject,
-				tc.cause.Grade, tc.effect.Code, tc.effect.Subject, tc.effect.Grade, got, tc.want)
+			t.Errorf("%s %v (severity %d) explains %s %v (severity %d): %t, want %t", tc.cause.Code, tc.cause.Subject,
+				tc.cause.Severity, tc.effect.Code, tc.effect.Subject, tc.effect.Severity, got, tc.want)
 		}
 	}
 }

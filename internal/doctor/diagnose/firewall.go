@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/slicesx"
@@ -77,8 +78,10 @@ func awaitingQuorumFinding(s nodestatus.Status) Finding {
 		}
 	}
 	if len(described) == 0 {
-		return newFinding("quorum", Outage, "no quorum since startup: waiting for a leader", s.Formation.Hint)
+		return newFinding(finding.Quorum, finding.Outage,
+			"no quorum since startup: waiting for a leader", s.Formation.Hint)
 	}
-	return newFinding("quorum", Outage, "no quorum since startup: cannot reach "+humanize.JoinTruncated(described),
+	return newFinding(finding.Quorum, finding.Outage,
+		"no quorum since startup: cannot reach "+humanize.JoinTruncated(described),
 		"start quorate on those nodes; if it is running, "+firewallAdvice(unreachableLinks(s)...))
 }

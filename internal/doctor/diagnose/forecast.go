@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
 )
@@ -32,7 +33,7 @@ func noStandbyFinding(s nodestatus.Status, v *nodestatus.VIPStatus) Finding {
 	if s.IsDown(v) {
 		message = fmt.Sprintf("no standby: no other node can take over from %s: %s", v.Owner, describeNoStandby(v))
 	}
-	f := newFinding("standby", Broken, message, explainAdvice(v))
+	f := newFinding(finding.Standby, finding.Broken, message, explainAdvice(v))
 	if v.Forecast != nil && v.Forecast.IfFails.Code == nodestatus.CodeAddressTaken {
 		f.Advice = "do not drain or stop " + v.Owner + " until that address is removed from the group or from the other " +
 			"host; the finding duplicate-address names it"
@@ -62,7 +63,7 @@ func loweredStandbyFindings(s nodestatus.Status, v *nodestatus.VIPStatus) []Find
 	if slices.Contains(v.Forecast.LoweredOn, s.Node) {
 		message += humanize.Prefixed("; failing on "+s.Node+": ", strings.Join(v.FailingWeighted, "; "))
 	}
-	return []Finding{newFinding("check", Note, message, explainAdvice(v)).withCode(codeStandbyLowered)}
+	return []Finding{newFinding(finding.Check, finding.Note, message, explainAdvice(v)).withCode(codeStandbyLowered)}
 }
 
 func hasLoweredStandby(v nodestatus.VIPStatus) bool {
@@ -152,17 +153,18 @@ func (e *evaluator) checkStandbys(st nodestatus.Status) {
 		}
 	}
 	if len(unhealthy) > 0 {
-		f := newFinding("standby", Broken, "no healthy node can take over "+humanize.JoinTruncated(unhealthy)+": "+reason,
+		f := newFinding(finding.Standby, finding.Broken,
+			"no healthy node can take over "+humanize.JoinTruncated(unhealthy)+": "+reason,
 			"run `quorate explain "+unhealthy[0]+"`, and `quorate status` on the standby nodes")
 		f.Groups = unhealthy
 		e.findings = append(e.findings, e.adjustForMigration(st, f))
 	}
 	if len(ready) > 0 {
-		e.addClusterFinding(Healthy, "standby", "a standby can take over %s", humanize.JoinTruncated(ready))
+		e.addClusterFinding(finding.OK, finding.Standby, "a standby can take over %s", humanize.JoinTruncated(ready))
 	}
 	if len(awaitingRole) > 0 {
-		e.addClusterFinding(Healthy, "standby", "a standby can take over %s once its service has the required role",
-			humanize.JoinTruncated(awaitingRole))
+		e.addClusterFinding(finding.OK, finding.Standby,
+			"a standby can take over %s once its service has the required role", humanize.JoinTruncated(awaitingRole))
 	}
 }
 
@@ -174,7 +176,7 @@ func (e *evaluator) soundNodes() map[string]bool {
 		sound[f.Name] = f.Preflight != nil
 	}
 	for _, f := range e.findings {
-		if f.Grade >= Broken {
+		if f.Severity >= finding.Broken {
 			delete(sound, f.Node)
 			delete(sound, f.To)
 		}

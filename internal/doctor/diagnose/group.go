@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
 )
@@ -37,7 +38,8 @@ func groupFindings(s nodestatus.Status, v nodestatus.VIPStatus) []Finding {
 	if v.Problem != "" && v.ProblemCode == "" {
 		v.ProblemCode = releasedProblemCode(&v)
 	}
-	problem := newFinding("group", Warning, v.Problem, explainAdvice(&v)).withCode(v.ProblemCode).about(s.Node)
+	problem := newFinding(finding.Group, finding.Warning, v.Problem, explainAdvice(&v)).
+		withCode(v.ProblemCode).about(s.Node)
 	covered := v.ProblemCode == nodestatus.CodeFailing || v.ProblemCode == nodestatus.CodeAddressClaimed
 	var out findingList
 	switch {
@@ -45,14 +47,14 @@ func groupFindings(s nodestatus.Status, v nodestatus.VIPStatus) []Finding {
 		// With plain VRRP, this node cannot know which other hosts serve the group.
 		problem.Advice = "quorate vrrp"
 		if v.State == nodestatus.GroupFault {
-			problem.Grade = Outage
+			problem.Severity = finding.Outage
 		}
 	case v.Unconfirmed:
-		problem = newFinding("without-proof", Unsafe, v.Problem, "restore the network to the other nodes; this is "+
-			"the behaviour that on_quorum_loss: hold configures").about(s.Node).formerly("group")
+		advice := "restore the network to the other nodes; this is the behaviour that on_quorum_loss: hold configures"
+		problem = newFinding(finding.WithoutProof, finding.Unsafe, v.Problem, advice).about(s.Node).formerly(finding.Group)
 	case IsOutranked(v):
 		// A VRRP router outside the cluster takes precedence, so no node serves the group.
-		problem = newFinding("outranked", Warning, v.Problem, "quorate vrrp").formerly("group")
+		problem = newFinding(finding.Outranked, finding.Warning, v.Problem, "quorate vrrp").formerly(finding.Group)
 	case v.Conflict != nil:
 		out = append(out, addressTakenFinding(s, &v))
 		covered = true
@@ -68,7 +70,7 @@ func groupFindings(s nodestatus.Status, v nodestatus.VIPStatus) []Finding {
 	if v.Problem != "" && !covered {
 		out = append(out, problem)
 	}
-	out = append(out, healthCheckFindings(s, &v, problem.Grade, problem.Advice)...)
+	out = append(out, healthCheckFindings(s, &v, problem.Severity, problem.Advice)...)
 	if lacksStandby(s, v) {
 		out = append(out, noStandbyFinding(s, &v))
 	}
@@ -79,31 +81,32 @@ func groupFindings(s nodestatus.Status, v nodestatus.VIPStatus) []Finding {
 func addressTakenFinding(s nodestatus.Status, v *nodestatus.VIPStatus) Finding {
 	c := v.Conflict
 	message := fmt.Sprintf("another host (%s) is using %s, so %s does not hold the VIP", c.MAC, c.Address, s.Node)
-	f := newFinding("duplicate-address", Warning, message, removeAddressAdvice(c.Address, c.MAC))
+	f := newFinding(finding.DuplicateAddress, finding.Warning, message, removeAddressAdvice(c.Address, c.MAC))
 	if !v.Open {
-		f.Grade = Outage
+		f.Severity = finding.Outage
 	}
-	return f.formerly("group")
+	return f.formerly(finding.Group)
 }
 
 // unknownStateFinding reports that this node cannot tell whether a group is served. Without a quorum
 // that counts as an outage, because the other nodes may just as well be down.
 func unknownStateFinding(s nodestatus.Status) Finding {
-	grade := Warning
+	severity := finding.Warning
 	reason := "the owner's reports do not arrive there"
 	if !s.Quorum {
-		grade = Outage
+		severity = finding.Outage
 		reason = "the node has no quorum"
 	}
 	message := s.Node + " cannot tell whether the VIP is up: " + reason
-	f := newFinding("group", grade, message, "run `quorate status` on the other nodes")
+	f := newFinding(finding.Group, severity, message, "run `quorate status` on the other nodes")
 	return f.withCode(codeVIPUnknown).about(s.Node)
 }
 
 // downFinding explains why a group is not served.
 func downFinding(s nodestatus.Status, v *nodestatus.VIPStatus) Finding {
 	down := func(code nodestatus.Code, reason string) Finding {
-		return newFinding("group", Outage, "the VIP is down: "+reason, explainAdvice(v)).withCode(code).about(v.Owner)
+		f := newFinding(finding.Group, finding.Outage, "the VIP is down: "+reason, explainAdvice(v))
+		return f.withCode(code).about(v.Owner)
 	}
 	switch {
 	case v.WaitingFor != "":
@@ -111,10 +114,11 @@ func downFinding(s nodestatus.Status, v *nodestatus.VIPStatus) Finding {
 	case v.StartFailed:
 		return startFailedFinding(s, v)
 	case v.New:
-		return newFinding("group", Warning, "the group is new, and its first owner is about to bring it up",
-			"check again in a second").withCode(codeNewGroup)
+		return newFinding(finding.Group, finding.Warning,
+			"the group is new, and its first owner is about to bring it up",
+			"check again in a second").withCode(CodeNewGroup)
 	case v.State == nodestatus.GroupUnowned && v.Epoch == 0:
-		return down(codeNeverOwned, "no owner has been assigned yet")
+		return down(CodeNeverOwned, "no owner has been assigned yet")
 	case v.State == nodestatus.GroupUnowned:
 		f := down(codeUnowned, "no node owns it")
 		f.Advice += humanize.Prefixed("; ", retryAdvice(v))
@@ -141,32 +145,36 @@ func reachabilityFindings(v *nodestatus.VIPStatus) (out findingList) {
 		if v.Announce != "" { // set only for BGP
 			fault = "has no BGP session to announce it"
 		}
-		out.addAbout(v.Owner, "no-lan", Outage, explainAdvice(v),
+		out.addAbout(v.Owner, finding.NoLAN, finding.Outage, explainAdvice(v),
 			"no-lan: clients cannot reach the VIP: its owner %s %s", v.Owner, fault)
 	}
 	if len(v.Unanswered) > 0 && v.IsServed() {
-		out.addAbout(v.Owner, "unanswered", Outage, catalog["unanswered"].advice, "clients get no reply: %s probed "+
-			"the VIP with ARP or NDP and got no answer, although other frames from %s arrive",
+		out.addAbout(v.Owner, finding.Unanswered, finding.Outage, catalog[finding.Unanswered].advice,
+			"clients get no reply: %s probed "+
+				"the VIP with ARP or NDP and got no answer, although other frames from %s arrive",
 			humanize.JoinTruncated(v.Unanswered), v.Owner)
 	}
 	return out
 }
 
 // healthCheckFindings reports the health checks that fail on the owner and on this node. A failure
-// on this node has the given grade and advice.
-func healthCheckFindings(s nodestatus.Status, v *nodestatus.VIPStatus, grade Grade, advice string) (out findingList) {
+// on this node has the given severity and advice.
+func healthCheckFindings(
+	s nodestatus.Status, v *nodestatus.VIPStatus, severity finding.Severity, advice string,
+) (out findingList) {
 	isOwner := v.Owner == s.Node
 	if v.OwnerFailing {
 		out = append(out, ownerFailingFinding(s, v))
 	}
 	if v.Failing && !isStarting(s) && !(isOwner && v.OwnerFailing) {
 		message := fmt.Sprintf("failing on %s: %s", s.Node, strings.Join(v.FailingReasons, "; "))
-		out = append(out, newFinding("check", grade, message, advice).about(s.Node).formerly("group"))
+		out = append(out, newFinding(finding.Check, severity, message, advice).about(s.Node).formerly(finding.Group))
 	}
 	if len(v.FailingWeighted) > 0 && isOwner {
 		message := fmt.Sprintf("failing on %s, which keeps the group because no other node has a higher effective "+
 			"priority: %s", s.Node, strings.Join(v.FailingWeighted, "; "))
-		out = append(out, newFinding("check", Warning, message, explainAdvice(v)).withCode(codeOwnerLowered).about(s.Node))
+		f := newFinding(finding.Check, finding.Warning, message, explainAdvice(v))
+		out = append(out, f.withCode(codeOwnerLowered).about(s.Node))
 	}
 	return out
 }
@@ -181,9 +189,9 @@ func ownerFailingFinding(s nodestatus.Status, v *nodestatus.VIPStatus) Finding {
 	message := fmt.Sprintf("failing on %s, which holds the VIP, so clients may not be served: %s", v.Owner, reasons)
 	advice := fmt.Sprintf("repair the service on %s; `%s` shows why no other node takes over", v.Owner, explainAdvice(v))
 	advice += humanize.Prefixed("; ", retryAdvice(v))
-	f := newFinding("check", Warning, message, advice)
+	f := newFinding(finding.Check, finding.Warning, message, advice)
 	f.inferred = v.Owner != s.Node
-	return f.withCode(codeOwnerFailing).about(v.Owner).formerly("group")
+	return f.withCode(codeOwnerFailing).about(v.Owner).formerly(finding.Group)
 }
 
 // conflictFindings reports other hosts that serve one of the group's VIPs, or would do so if their
@@ -191,7 +199,7 @@ func ownerFailingFinding(s nodestatus.Status, v *nodestatus.VIPStatus) Finding {
 func conflictFindings(s nodestatus.Status, v *nodestatus.VIPStatus) (out findingList) {
 	for _, c := range v.Claims {
 		if c.IsRecent() {
-			out.add("duplicate-address", Unsafe, removeAddressAdvice(c.Address, c.MAC),
+			out.add(finding.DuplicateAddress, finding.Unsafe, removeAddressAdvice(c.Address, c.MAC),
 				"address conflict: another host (%s) also claims %s (%s, most recently %s)",
 				c.MAC, c.Address, humanize.Count(c.Count, "time"), humanize.Ago(c.LastAgoMS))
 		}
@@ -199,15 +207,16 @@ func conflictFindings(s nodestatus.Status, v *nodestatus.VIPStatus) (out finding
 	for _, node := range v.ManuallyAddedOn {
 		// For this node, Status.Problems already reports the address and names the interface.
 		if node != s.Node {
-			out.addAbout(node, "by-hand", Warning, fmt.Sprintf("run `quorate status` on %s to see the address and "+
-				"how to remove it, also from that host's network configuration", node),
+			out.addAbout(node, finding.ByHand, finding.Warning,
+				fmt.Sprintf("run `quorate status` on %s to see the address and "+
+					"how to remove it, also from that host's network configuration", node),
 				"a VIP (%s) is also configured on %s outside quorate: only the fence prevents a conflict",
 				humanize.Join(v.Addresses[:min(len(v.Addresses), 3)]), node)
 		}
 	}
 	if isContested(*v) {
-		out.add("outranked", Unsafe, "quorate vrrp", "a VRRP router outside the cluster takes precedence and also "+
-			"holds the VIP (outranked: hold)")
+		out.add(finding.Outranked, finding.Unsafe, "quorate vrrp",
+			"a VRRP router outside the cluster takes precedence and also holds the VIP (outranked: hold)")
 	}
 	return out
 }

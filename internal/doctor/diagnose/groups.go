@@ -3,6 +3,7 @@ package diagnose
 import (
 	"fmt"
 
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/nodestatus"
 )
 
@@ -17,24 +18,24 @@ const batchedAssignmentAdvice = "check again shortly: hundreds of new groups are
 
 // A mergeKey is equal for the findings of different groups that may be merged into one.
 type mergeKey struct {
-	id      string
-	code    nodestatus.Code
-	grade   Grade
-	subject nodestatus.Subject
-	message string
+	id       finding.ID
+	code     nodestatus.Code
+	severity finding.Severity
+	subject  nodestatus.Subject
+	message  string
 }
 
 // byCondition merges findings whatever their details, such as the name of a health check. That suits
 // the reports to other nodes, which must fit into one datagram.
 func byCondition(f Finding) mergeKey {
-	return mergeKey{id: f.ID, code: f.Code, grade: f.Grade, subject: f.Subject}
+	return mergeKey{id: f.ID, code: f.Code, severity: f.Severity, subject: f.Subject}
 }
 
 // byCause merges only findings with the same details, so that a group with a cause of its own keeps
 // its own finding.
 func byCause(f Finding) mergeKey {
 	k := byCondition(f)
-	if f.ID != "standby" && f.Code != codeStandbyLowered { // these are about nodes rather than groups
+	if f.ID != finding.Standby && f.Code != codeStandbyLowered { // these are about nodes rather than groups
 		k.message = f.Message
 	}
 	return k
@@ -62,13 +63,13 @@ func allGroupFindings(s nodestatus.Status, total int, key func(Finding) mergeKey
 		switch n := len(groupsByKind[k]); {
 		case n == 0: // already merged into an earlier finding
 			continue
-		case n > maxUnmergedFindings, n > 1 && f.ID == "standby":
+		case n > maxUnmergedFindings, n > 1 && f.ID == finding.Standby:
 			// When groups have no standby node, the cause is missing nodes rather than any one
 			// group, so "standby" findings are merged even if there are only a few.
 			f.Groups = groupsByKind[k]
 			groupsByKind[k] = nil
 			f.Message = fmt.Sprintf("%d of %d groups, such as %s: %s", n, total, group, f.Message)
-			if f.Code == codeNeverOwned {
+			if f.Code == CodeNeverOwned {
 				f.Advice = batchedAssignmentAdvice
 			}
 		default:

@@ -1,6 +1,7 @@
 package diagnose
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -14,7 +15,7 @@ func wantOneFinding(t *testing.T, s nodestatus.Status, parts ...string) {
 	if len(all) != 1 {
 		t.Fatalf("Findings() on %s = %+v, want one finding", s.Node, all)
 	}
-	got := strings.Join([]string{all[0].Grade.String(), all[0].ID, all[0].Message, all[0].Advice}, " ")
+	got := fmt.Sprintf("%s %s %s %s", all[0].Severity.Verdict(), all[0].ID, all[0].Message, all[0].Advice)
 	for _, want := range parts {
 		if !strings.Contains(got, want) {
 			t.Errorf("the finding on %s is %q, want it to contain %q", s.Node, got, want)

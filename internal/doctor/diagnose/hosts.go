@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
 )
@@ -21,14 +22,17 @@ func hostFindings(s nodestatus.Status) (out findingList) {
 			message := "node " + m.Name + " is reachable but not operational: " + m.UnableReason
 			advice := "run `quorate status` on " + m.Name +
 				" for details, and do not stop another node until this is resolved"
-			out = append(out, escalateIfOutage(s, m, newFinding("node-unable", Warning, message, advice).about(m.Name)))
+			f := newFinding(finding.NodeUnable, finding.Warning, message, advice).about(m.Name)
+			out = append(out, escalateIfOutage(s, m, f))
 		case m.Alive && m.Voter && !m.Ready && !m.VotePending:
-			out.addAbout(m.Name, "not-ready", Warning, dontStopAdvice, "node %s does not confirm leases yet", m.Name)
+			out.addAbout(m.Name, finding.NotReady, finding.Warning, dontStopAdvice,
+				"node %s does not confirm leases yet", m.Name)
 		case m.Alive:
 			for _, reason := range slices.Sorted(maps.Keys(m.Ineligible)) {
 				message := fmt.Sprintf("node %s is ineligible to take over %s: %s",
 					m.Name, humanize.JoinTruncated(m.Ineligible[reason]), reason)
-				f := newFinding("unfit", Warning, message, "run `quorate status` on "+m.Name+" for details")
+				f := newFinding(finding.Unfit, finding.Warning, message,
+					"run `quorate status` on "+m.Name+" for details")
 				out = append(out, f.withCode(unfitCode(reason)).about(m.Name))
 			}
 		}
@@ -46,7 +50,7 @@ func escalateIfOutage(s nodestatus.Status, m nodestatus.MemberStatus, f Finding)
 		}
 	}
 	if len(down) > 0 {
-		f.Grade = max(f.Grade, Outage)
+		f.Severity = max(f.Severity, finding.Outage)
 		f.Message += "; the VIPs of " + humanize.JoinTruncated(down) + " are down"
 	}
 	return f

@@ -3,6 +3,7 @@ package diagnose
 import (
 	"fmt"
 
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
 )
@@ -23,7 +24,7 @@ func lanLossFindings(s nodestatus.Status) (out findingList) {
 			l.Interface, 100*max(l.LossOut, l.LossIn), direction, humanize.JoinTruncated(l.Peers)))
 	}
 	if len(lossy) > 0 {
-		out.addAbout(s.Node, "lan-loss", Warning, catalog["lan-loss"].advice,
+		out.addAbout(s.Node, finding.LANLoss, finding.Warning, catalog[finding.LANLoss].advice,
 			"node %s has packet loss on the VIPs' LAN: %s", s.Node, humanize.JoinTruncated(lossy))
 	}
 	return out
@@ -33,7 +34,7 @@ func lanLossFindings(s nodestatus.Status) (out findingList) {
 // renew its lease over the other network.
 func noHellosFindings(s nodestatus.Status) (out findingList) {
 	if s.SecondNetwork != "" && len(s.NoHellos) > 0 {
-		out.addAbout(s.Node, "no-hellos", Warning, catalog["no-hellos"].advice,
+		out.addAbout(s.Node, finding.NoHellos, finding.Warning, catalog[finding.NoHellos].advice,
 			"node %s would keep its VIPs if it lost their LAN: hello frames do not pass on %s",
 			s.Node, humanize.JoinTruncated(s.NoHellos))
 	}

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/nodestatus"
 )
 
@@ -14,7 +15,8 @@ func TestLinkFindings(t *testing.T) {
 		{Name: "n3", Link: &nodestatus.LinkQuality{LossOut: 0.9}},
 	}}
 	got := linkFindings(s)
-	if len(got) != 1 || got[0].Grade != Warning || got[0].Message != "packet loss between nodes: 60% from n2 to n1" {
+	if len(got) != 1 || got[0].Severity != finding.Warning ||
+		got[0].Message != "packet loss between nodes: 60% from n2 to n1" {
 		t.Errorf("linkFindings() = %+v, want one warning about 60%% loss from n2 to n1", got)
 	}
 	s.Members[1].Link.LossIn = 0.05

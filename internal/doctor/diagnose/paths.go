@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/paths/pathstate"
 	"github.com/quorate/quorate/internal/util/humanize"
@@ -47,12 +48,14 @@ func pathFindings(s nodestatus.Status) (out findingList) {
 		}
 	}
 	if len(faults) > 0 {
-		out.add("single-path", Warning, catalog["single-path"].advice, "only one path works: %s", humanize.Join(faults))
+		out.add(finding.SinglePath, finding.Warning, catalog[finding.SinglePath].advice,
+			"only one path works: %s", humanize.Join(faults))
 	}
 	if len(without) > 0 {
-		f := newFinding("single-path", Warning, "no second address is known for "+humanize.JoinTruncated(without),
+		f := newFinding(finding.SinglePath, finding.Warning,
+			"no second address is known for "+humanize.JoinTruncated(without),
 			"set second_network there and restart the daemon, after upgrading it if necessary")
-		out = append(out, f.withCode("peer-without-second-address"))
+		out = append(out, f.withCode(codePeerWithoutSecondAddress))
 	}
 	return out
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
@@ -13,8 +14,8 @@ import (
 // clusterPasses returns the sorted IDs of the checks that passed for the whole cluster.
 func clusterPasses(r doctor.Report) (ids []string) {
 	for _, f := range r.Findings {
-		if f.Severity == doctor.OK && f.Node == "" {
-			ids = append(ids, f.ID)
+		if f.Severity == finding.OK && f.Node == "" {
+			ids = append(ids, string(f.ID))
 		}
 	}
 	return ids
@@ -23,7 +24,7 @@ func clusterPasses(r doctor.Report) (ids []string) {
 // TestPassNeedsEvidence changes the facts of both standbys, and expects exactly the passes that depend
 // on those facts to disappear.
 func TestPassNeedsEvidence(t *testing.T) {
-	skip := func(id string) func(*doctor.Facts) {
+	skip := func(id finding.ID) func(*doctor.Facts) {
 		return func(f *doctor.Facts) { f.Skipped = []doctor.SkippedCheck{{ID: id, Reason: "x"}} }
 	}
 	for name, tc := range map[string]struct {
@@ -42,7 +43,7 @@ func TestPassNeedsEvidence(t *testing.T) {
 		"interface down": {func(f *doctor.Facts) { f.Interfaces[0].Up = false },
 			"duplicate-address forged-mac garp lan mtu multicast na protocol-112 standby vrid-collision"},
 		"missing program": {func(f *doctor.Facts) {
-			f.Preflight.Findings = []doctor.Finding{{ID: "program", Severity: doctor.Broken, Message: "x"}}
+			f.Preflight.Findings = []doctor.Finding{{ID: "program", Severity: finding.Broken, Message: "x"}}
 		}, "config standby"},
 	} {
 		in := healthyProbeResult()
@@ -106,7 +107,7 @@ func TestEveryCheckCanPass(t *testing.T) {
 	}
 	got := clusterPasses(Examine(in))
 	for id, entry := range catalog {
-		if entry.okText != "" && !slices.Contains(got, id) {
+		if entry.okText != "" && !slices.Contains(got, string(id)) {
 			t.Errorf("the checks that pass in a healthy cluster = %q, want %q among them", got, id)
 		}
 	}
@@ -116,14 +117,14 @@ func TestStandbyFollowsForecast(t *testing.T) {
 	n2 := []string{"n2"}
 	for name, tc := range map[string]struct {
 		outcome nodestatus.Outcome
-		want    doctor.Severity // zero for no finding
+		want    finding.Severity // zero for no finding
 	}{
-		"healthy":     {nodestatus.Outcome{Result: nodestatus.ResultHealthy, Successors: n2}, doctor.OK},
-		"unhealthy":   {nodestatus.Outcome{Result: nodestatus.ResultUnhealthy, Successors: n2}, doctor.Broken},
+		"healthy":     {nodestatus.Outcome{Result: nodestatus.ResultHealthy, Successors: n2}, finding.OK},
+		"unhealthy":   {nodestatus.Outcome{Result: nodestatus.ResultUnhealthy, Successors: n2}, finding.Broken},
 		"unknown":     {nodestatus.Outcome{Result: nodestatus.ResultUnknown, Code: nodestatus.CodeSettling}, 0},
 		"quorum lost": {nodestatus.Outcome{Result: nodestatus.ResultDown, Code: nodestatus.CodeQuorumLost}, 0},
 		"replicas": {nodestatus.Outcome{Result: nodestatus.ResultDown, Code: nodestatus.CodeOtherRole, Successors: n2},
-			doctor.OK},
+			finding.OK},
 	} {
 		in := healthyProbeResult()
 		in.Status.VIPs[0].Forecast.IfFails = tc.outcome

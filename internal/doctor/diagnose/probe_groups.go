@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
 )
@@ -27,7 +28,7 @@ func (e *evaluator) groupsWith(match func(Finding) bool) map[string]bool {
 // checkGroupsUp passes the groups that are served, unless something shows that clients get no reply.
 func (e *evaluator) checkGroupsUp(st nodestatus.Status) {
 	affected := e.groupsWith(func(f Finding) bool {
-		return f.ID == "group" || f.formerID == "group" || f.Grade >= Outage
+		return f.ID == finding.Group || f.formerID == finding.Group || f.Severity >= finding.Outage
 	})
 	for _, f := range e.facts {
 		for _, r := range f.Routes {
@@ -45,6 +46,6 @@ func (e *evaluator) checkGroupsUp(st nodestatus.Status) {
 		}
 	}
 	if len(up) > 0 {
-		e.addClusterFinding(Healthy, "group", "VIPs are up: %s", humanize.JoinTruncated(up))
+		e.addClusterFinding(finding.OK, finding.Group, "VIPs are up: %s", humanize.JoinTruncated(up))
 	}
 }

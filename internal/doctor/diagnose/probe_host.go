@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
 )
@@ -44,8 +45,8 @@ func (e hostEvaluator) forInterface(iface string) hostEvaluator {
 }
 
 // addHostFinding adds a finding about the node, or about its interface if one is selected.
-func (e hostEvaluator) addHostFinding(g Grade, id, format string, args ...any) {
-	e.addFinding(g, id, nodestatus.Subject{Node: e.Name, Interface: e.iface}, format, args...)
+func (e hostEvaluator) addHostFinding(s finding.Severity, id finding.ID, format string, args ...any) {
+	e.addFinding(s, id, nodestatus.Subject{Node: e.Name, Interface: e.iface}, format, args...)
 }
 
 // checkHost evaluates the facts that a node reports about itself.
@@ -61,12 +62,12 @@ func (e hostEvaluator) checkHost() {
 		}
 	}
 	if len(h.MissingCaps) > 0 {
-		e.addHostFinding(Broken, "capabilities", "the process lacks %s", humanize.Join(h.MissingCaps))
+		e.addHostFinding(finding.Broken, finding.Capabilities, "the process lacks %s", humanize.Join(h.MissingCaps))
 	} else {
-		e.addHostFinding(Healthy, "capabilities", "the process has all required capabilities")
+		e.addHostFinding(finding.OK, finding.Capabilities, "the process has all required capabilities")
 	}
 	if h.TimeNamespaceProblem != "" {
-		e.addHostFinding(Broken, "time-namespace", "%s", h.TimeNamespaceProblem)
+		e.addHostFinding(finding.Broken, finding.TimeNamespace, "%s", h.TimeNamespaceProblem)
 	}
 	e.checkKernel()
 	e.checkFence()
@@ -76,25 +77,27 @@ func (e hostEvaluator) checkHost() {
 		e.forInterface(d.Name).checkInterface(d)
 	}
 	if h.NonlocalBind == 0 {
-		e.addHostFinding(Healthy, "nonlocal-bind", "ip_nonlocal_bind is 0: a service that starts on a node without "+
-			"the VIP must listen on all addresses, unless you set this sysctl to 1")
+		e.addHostFinding(finding.OK, finding.NonlocalBind,
+			"ip_nonlocal_bind is 0: a service that starts on a node without "+
+				"the VIP must listen on all addresses, unless you set this sysctl to 1")
 	}
 	if h.Cloud != "" {
-		e.addHostFinding(Note, "fabric", "the machine's firmware identifies it as %s", h.Cloud)
+		e.addHostFinding(finding.Note, finding.Fabric, "the machine's firmware identifies it as %s", h.Cloud)
 	}
 	for _, u := range e.Skipped {
-		e.forInterface(u.Interface).addHostFinding(Note, "unknown", "%s: %s", u.ID, u.Reason)
+		e.forInterface(u.Interface).addHostFinding(finding.Note, finding.Unknown, "%s: %s", u.ID, u.Reason)
 	}
 }
 
 func (e hostEvaluator) checkKernel() {
 	h := e.Host
-	e.addHostFinding(Healthy, "kernel", "Linux %s", h.Kernel)
+	e.addHostFinding(finding.OK, finding.Kernel, "Linux %s", h.Kernel)
 	if !h.AddressProto {
-		e.addHostFinding(Note, "address-proto", "this kernel does not support address protocol tags (IFA_PROTO)")
+		e.addHostFinding(finding.Note, finding.AddressProto,
+			"this kernel does not support address protocol tags (IFA_PROTO)")
 	}
 	if h.SockDestroy == doctor.Unsupported {
-		e.addHostFinding(Note, "sock-destroy", "this kernel does not support SOCK_DESTROY")
+		e.addHostFinding(finding.Note, finding.SockDestroy, "this kernel does not support SOCK_DESTROY")
 	}
 }
 
@@ -104,25 +107,28 @@ func (e hostEvaluator) checkFence() {
 	case fence.Mode == "":
 		return
 	case fence.Mode == nodestatus.FenceLifetime:
-		e.addHostFinding(Warning, "fence", "fence: lifetime has a resolution of one second, and a process that "+
-			"freezes at the wrong moment can cause two owners")
+		e.addHostFinding(finding.Warning, finding.Fence,
+			"fence: lifetime has a resolution of one second, and a process that "+
+				"freezes at the wrong moment can cause two owners")
 		return
 	case fence.Problem != "":
-		severity := Broken
+		severity := finding.Broken
 		if !e.Host.Privileged {
-			severity = Note // the daemon may have privileges that this process lacks
+			severity = finding.Note // the daemon may have privileges that this process lacks
 		}
-		e.addHostFinding(severity, "fence", "%s", fence.Problem)
+		e.addHostFinding(severity, finding.Fence, "%s", fence.Problem)
 		return
 	}
-	e.addHostFinding(Healthy, "fence", "%s", fence.Kind)
+	e.addHostFinding(finding.OK, finding.Fence, "%s", fence.Kind)
 	if fence.NewInterfaceProblem != "" {
-		e.addHostFinding(Note, "new-devices", "an interface created while the daemon is down may answer ARP for a "+
-			"VIP for up to 10 s: %s", fence.NewInterfaceProblem)
+		e.addHostFinding(finding.Note, finding.NewDevices,
+			"an interface created while the daemon is down may answer ARP for a VIP for up to 10 s: %s",
+			fence.NewInterfaceProblem)
 	}
 	if len(fence.PriorityChains) > 0 {
-		e.addHostFinding(Warning, "packet-priority", "nftables sets the priority of packets after quorate has "+
-			"marked them, in chain %s", strings.Join(fence.PriorityChains, ", "))
+		e.addHostFinding(finding.Warning, finding.PacketPriority,
+			"nftables sets the priority of packets after quorate has marked them, in chain %s",
+			strings.Join(fence.PriorityChains, ", "))
 	}
 }
 
@@ -131,20 +137,20 @@ func (e hostEvaluator) checkDisk() {
 	switch {
 	case d.Path == "":
 	case d.Problem != "":
-		e.addHostFinding(Broken, "disk", "%s: %s", d.Path, d.Problem)
+		e.addHostFinding(finding.Broken, finding.Disk, "%s: %s", d.Path, d.Problem)
 	case d.PendingMS >= brokenDiskMS || d.Writes > 0 && d.MedianMS >= brokenDiskMS:
-		e.addHostFinding(Broken, "disk", "%s: fsync takes %s or longer",
+		e.addHostFinding(finding.Broken, finding.Disk, "%s: fsync takes %s or longer",
 			d.Path, humanize.FixedMillis(max(d.MedianMS, d.PendingMS)))
 	case d.MedianMS >= slowDiskMS:
-		e.addHostFinding(Warning, "disk", "%s: fsync takes %s (maximum %s), which delays every failover",
+		e.addHostFinding(finding.Warning, finding.Disk, "%s: fsync takes %s (maximum %s), which delays every failover",
 			d.Path, humanize.FixedMillis(d.MedianMS), humanize.FixedMillis(d.MaxMS))
 	case d.MaxMS >= brokenDiskMS:
-		e.addHostFinding(Note, "disk", "%s: one of %d fsync calls took %s; the median is %s",
+		e.addHostFinding(finding.Note, finding.Disk, "%s: one of %d fsync calls took %s; the median is %s",
 			d.Path, d.Writes, humanize.FixedMillis(d.MaxMS), humanize.FixedMillis(d.MedianMS))
 	case d.Writes == 0:
-		e.addHostFinding(Note, "unknown", "disk: the test ended before the first write to %s", d.Path)
+		e.addHostFinding(finding.Note, finding.Unknown, "disk: the test ended before the first write to %s", d.Path)
 	default:
-		e.addHostFinding(Healthy, "disk", "fsync takes %s (maximum %s)",
+		e.addHostFinding(finding.OK, finding.Disk, "fsync takes %s (maximum %s)",
 			humanize.FixedMillis(d.MedianMS), humanize.FixedMillis(d.MaxMS))
 	}
 }
@@ -152,19 +158,19 @@ func (e hostEvaluator) checkDisk() {
 // checkMemory checks that memory pressure cannot make the daemon wait for a disk. An unlocked heap
 // matters only on a host with swap.
 func (e hostEvaluator) checkMemory() {
-	e.expectChecks("memory-lock")
+	e.expectChecks(finding.MemoryLock)
 	m := e.Host.Memory
 	if m == nil {
 		return
 	}
-	e.countCheck("memory-lock")
+	e.countCheck(finding.MemoryLock)
 	switch {
 	case m.ProgramProblem != "":
-		e.addHostFinding(Warning, "memory-lock", "the daemon's executable is not locked in memory: %s",
+		e.addHostFinding(finding.Warning, finding.MemoryLock, "the daemon's executable is not locked in memory: %s",
 			m.ProgramProblem)
 	case m.HeapProblem != "" && m.Swap:
-		e.addHostFinding(Warning, "memory-lock", "the host has swap, and the daemon's heap is not locked in memory: %s",
-			m.HeapProblem)
+		e.addHostFinding(finding.Warning, finding.MemoryLock,
+			"the host has swap, and the daemon's heap is not locked in memory: %s", m.HeapProblem)
 	}
 }
 
@@ -173,17 +179,17 @@ func (e hostEvaluator) checkMemory() {
 func (e hostEvaluator) checkWitness() {
 	w := e.Witness
 	if w != nil || e.Role != fsm.Witness.String() {
-		e.expectChecks("witness")
+		e.expectChecks(finding.Witness)
 	}
 	if w == nil {
 		return
 	}
-	e.countCheck("witness")
+	e.countCheck(finding.Witness)
 	if w.Problem != "" {
-		e.addHostFinding(Broken, "witness", "%s", w.Problem)
+		e.addHostFinding(finding.Broken, finding.Witness, "%s", w.Problem)
 	} else if e.LeaseMS > 0 && e.LeaseMS < w.RoundTripMS/2*doctor.MinOneWayTripsPerLease {
-		e.addHostFinding(Warning, "witness", "the round-trip time to the witness is %s and the lease is %s: the "+
-			"lease should be at least %s",
+		e.addHostFinding(finding.Warning, finding.Witness,
+			"the round-trip time to the witness is %s and the lease is %s: the lease should be at least %s",
 			humanize.FixedMillis(w.RoundTripMS), humanize.FixedMillis(e.LeaseMS),
 			humanize.FixedMillis(w.RoundTripMS/2*doctor.MinOneWayTripsPerLease))
 	}
@@ -193,19 +199,20 @@ func (e hostEvaluator) checkWitness() {
 // have not shortened their AS paths.
 func (e hostEvaluator) checkRoutes() {
 	for _, r := range e.Routes {
-		e.expectChecks("route", "path")
-		e.countCheck("route")
+		e.expectChecks(finding.Route, finding.Path)
+		e.countCheck(finding.Route)
 		if r.Problem != "" {
-			e.addHostFinding(Broken, "route", "%s of group %q is unreachable: %s", r.Address, r.Group, r.Problem)
+			e.addHostFinding(finding.Broken, finding.Route,
+				"%s of group %q is unreachable: %s", r.Address, r.Group, r.Problem)
 		}
 		if r.ASPathLen > 0 {
-			e.countCheck("path")
+			e.countCheck(finding.Path)
 		}
 		// The owner announces an AS path of length fsm.MaxASPathLength, and each router on the way
 		// should add its own AS. The path seen here should therefore be longer, unless something
 		// has shortened it.
 		if r.ASPathLen > 0 && r.ASPathLen <= fsm.MaxASPathLength {
-			e.addHostFinding(Warning, "path",
+			e.addHostFinding(finding.Warning, finding.Path,
 				"the AS path to %s of group %q has length %d, but its owner announces length %d",
 				r.Address, r.Group, r.ASPathLen, fsm.MaxASPathLength)
 		}
@@ -215,14 +222,14 @@ func (e hostEvaluator) checkRoutes() {
 // checkBGPSessions checks the hold time negotiated with each BGP neighbour.
 func (e hostEvaluator) checkBGPSessions() {
 	for _, s := range e.Sessions {
-		e.expectChecks("hold-time")
-		e.countCheck("hold-time")
+		e.expectChecks(finding.HoldTime)
+		e.countCheck(finding.HoldTime)
 		switch {
 		case s.Local:
-			e.addHostFinding(Note, "hold-time", "%s is on this host, so the hold time that it negotiated with the "+
-				"leaf switch is unknown", s.Neighbor)
+			e.addHostFinding(finding.Note, finding.HoldTime,
+				"%s is on this host, so the hold time that it negotiated with the leaf switch is unknown", s.Neighbor)
 		case s.HoldTimeMS < holdTimeMS:
-			e.addHostFinding(Note, "hold-time", "the hold time negotiated with %s is only %g s",
+			e.addHostFinding(finding.Note, finding.HoldTime, "the hold time negotiated with %s is only %g s",
 				s.Neighbor, s.HoldTimeMS/1000)
 		}
 	}
@@ -241,8 +248,8 @@ func BlockingSettings(f *doctor.Facts) []nodestatus.SettingStatus {
 // addBlockingSetting records a host setting that keeps clients from reaching the given addresses,
 // and adds a finding for it. If addresses is empty, the setting instead keeps clients from learning
 // the VIPs' new location after a failover.
-func (e hostEvaluator) addBlockingSetting(id string, addresses []string, format string, args ...any) {
-	e.addHostFinding(Broken, id, format, args...)
+func (e hostEvaluator) addBlockingSetting(id finding.ID, addresses []string, format string, args ...any) {
+	e.addHostFinding(finding.Broken, id, format, args...)
 	for _, a := range addresses {
 		e.blocked[nodeVIP{e.Name, a}] = true
 	}
@@ -271,12 +278,13 @@ func (e hostEvaluator) checkInterface(d doctor.Interface) {
 		state = "ARP is disabled (flag NOARP)"
 	}
 	if state != "" {
-		e.addHostFinding(Broken, "device", "%s, needed for %s: %s", d.Name, humanize.JoinTruncated(d.VIPs), state)
+		e.addHostFinding(finding.Broken, finding.Device,
+			"%s, needed for %s: %s", d.Name, humanize.JoinTruncated(d.VIPs), state)
 		return
 	}
-	e.addHostFinding(Healthy, "device", "%s is up, MTU %d", d.Name, d.MTU)
+	e.addHostFinding(finding.OK, finding.Device, "%s is up, MTU %d", d.Name, d.MTU)
 	if mac, err := net.ParseMAC(d.MAC); err == nil && len(mac) != 6 {
-		e.addBlockingSetting("infiniband", []string{},
+		e.addBlockingSetting(finding.InfiniBand, []string{},
 			"%s is not an Ethernet interface, so takeovers of %s are not announced on it",
 			d.Name, humanize.JoinTruncated(d.VIPs))
 	}
@@ -286,26 +294,27 @@ func (e hostEvaluator) checkInterface(d doctor.Interface) {
 		e.checkIPv4Sysctls(d, v4)
 	}
 	if len(d.Misrouted) > 0 {
-		e.addBlockingSetting("return-path", d.Misrouted, "%s instead of being sent on %s, which affects %s",
+		e.addBlockingSetting(finding.ReturnPath, d.Misrouted, "%s instead of being sent on %s, which affects %s",
 			d.ReturnPath, d.Name, humanize.JoinTruncated(d.Misrouted))
 	}
 	e.checkRelay(d)
 	if e.Host.Fence.Mode != "" && d.QueueDelayMS > allowedQueueDelayMS {
-		e.addHostFinding(Warning, "queue", "%s can delay frames for %s", d.Queue, humanize.FixedMillis(d.QueueDelayMS))
+		e.addHostFinding(finding.Warning, finding.Queue,
+			"%s can delay frames for %s", d.Queue, humanize.FixedMillis(d.QueueDelayMS))
 	}
 	if optmemMax := e.Host.OptmemMax; optmemMax > 0 && len(d.VIPs)*filterBytesPerAddr > optmemMax {
-		e.addHostFinding(Note, "claims-filter", "net.core.optmem_max is %d, which is too small for %d addresses",
-			optmemMax, len(d.VIPs))
+		e.addHostFinding(finding.Note, finding.ClaimsFilter,
+			"net.core.optmem_max is %d, which is too small for %d addresses", optmemMax, len(d.VIPs))
 	}
 	if v6 != nil && d.Sysctls["disable_ipv6"] != 0 {
-		e.addBlockingSetting("ipv6-disabled", v6, "IPv6 is disabled on %s, which needs it for IPv6 VIPs", d.Name)
+		e.addBlockingSetting(finding.IPv6Disabled, v6, "IPv6 is disabled on %s, which needs it for IPv6 VIPs", d.Name)
 	}
 }
 
 // checkMisplacedVIPs reports VIPs that are in the subnet of another interface than their own.
 func (e hostEvaluator) checkMisplacedVIPs(d doctor.Interface) {
 	if m := d.Misplaced; m != nil {
-		e.addBlockingSetting("wrong-interface", []string{},
+		e.addBlockingSetting(finding.WrongInterface, []string{},
 			"takeovers of %s are announced on %s, but the subnet %s is on %s",
 			humanize.JoinTruncated(m.VIPs), d.Name, m.Subnet, m.Interface)
 	}
@@ -314,17 +323,17 @@ func (e hostEvaluator) checkMisplacedVIPs(d doctor.Interface) {
 // checkRelay checks whether connections through a VIP interface can be kept when a group moves.
 func (e hostEvaluator) checkRelay(d doctor.Interface) {
 	if d.KeepsConnections && e.Host.Fence.CannotRelay {
-		e.addHostFinding(Warning, "keep-connections",
+		e.addHostFinding(finding.Warning, finding.KeepConnections,
 			"this kernel cannot relay connections, so they are reset when a group moves to %s on this node",
 			d.Name)
 	}
 	for _, nic := range d.CoalescingNICs {
-		e.addHostFinding(Warning, "keep-connections",
+		e.addHostFinding(finding.Warning, finding.KeepConnections,
 			"large receive offload on %s prevents relaying connections, so they are reset when a group moves to "+
 				"this node; run `ethtool -K %[1]s lro off`", nic)
 	}
 	if d.DefaultRouteVia != "" {
-		e.addHostFinding(Note, "keep-connections",
+		e.addHostFinding(finding.Note, finding.KeepConnections,
 			"the default route uses %s instead of %s, so connections of remote clients are reset when a group leaves this node",
 			d.DefaultRouteVia, d.Name)
 	}
@@ -333,26 +342,28 @@ func (e hostEvaluator) checkRelay(d doctor.Interface) {
 func (e hostEvaluator) checkIPv4Sysctls(d doctor.Interface, vips []string) {
 	switch v, known := d.Sysctls["arp_ignore"]; {
 	case !known:
-		e.addHostFinding(Note, "unknown", "arp-ignore: cannot read the sysctls of %s", d.Name)
+		e.addHostFinding(finding.Note, finding.Unknown, "arp-ignore: cannot read the sysctls of %s", d.Name)
 	case v == 8:
-		e.addBlockingSetting("arp-ignore", vips, "arp_ignore is 8 on %s: the kernel answers no ARP requests", d.Name)
+		e.addBlockingSetting(finding.ARPIgnore, vips,
+			"arp_ignore is 8 on %s: the kernel answers no ARP requests", d.Name)
 	case v == 2 && len(d.OffSubnet) > 0:
-		e.addBlockingSetting("arp-ignore", d.OffSubnet, "arp_ignore is 2 on %s: the kernel answers no ARP requests "+
-			"for %s, which is outside the interface's subnets",
+		e.addBlockingSetting(finding.ARPIgnore, d.OffSubnet,
+			"arp_ignore is 2 on %s: the kernel answers no ARP requests "+
+				"for %s, which is outside the interface's subnets",
 			d.Name, humanize.JoinTruncated(d.OffSubnet))
 	default:
-		e.addHostFinding(Healthy, "arp-ignore", "arp_ignore is %d", v)
+		e.addHostFinding(finding.OK, finding.ARPIgnore, "arp_ignore is %d", v)
 	}
 	if v, ok := d.Sysctls["arp_announce"]; ok {
-		e.addHostFinding(Healthy, "arp-announce", "arp_announce is %d", v)
+		e.addHostFinding(finding.OK, finding.ARPAnnounce, "arp_announce is %d", v)
 	}
 	if len(d.RPFiltered) > 0 {
-		e.addBlockingSetting("rp-filter", d.RPFiltered, "rp_filter is 1 (strict) on %s: the kernel drops packets "+
+		e.addBlockingSetting(finding.RPFilter, d.RPFiltered, "rp_filter is 1 (strict) on %s: the kernel drops packets "+
 			"that arrive there for %s, because the return route uses another interface",
 			d.Name, humanize.JoinTruncated(d.RPFiltered))
 	}
 	if v, ok := d.Sysctls["promote_secondaries"]; ok && v == 0 {
-		e.addHostFinding(Note, "promote-secondaries", "promote_secondaries is 0 on %s", d.Name)
+		e.addHostFinding(finding.Note, finding.PromoteSecondaries, "promote_secondaries is 0 on %s", d.Name)
 	}
 }
 

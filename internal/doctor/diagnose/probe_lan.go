@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/slicesx"
@@ -34,7 +35,7 @@ func (e *evaluator) checkLAN() {
 				continue
 			}
 			if e.isMigrationPeerClaim(c) {
-				e.refuted["duplicate-address"] = true
+				e.refuted[finding.DuplicateAddress] = true
 			} else if key := (foreign{c.Address, c.MAC}); !seen[key] {
 				seen[key] = true
 				host.forInterface(c.Interface).reportClaim(c)
@@ -49,17 +50,17 @@ func (e *evaluator) checkLAN() {
 // countLANChecks records on which interfaces the node has looked for other hosts and routers.
 func (e hostEvaluator) countLANChecks() {
 	for _, d := range e.Interfaces {
-		listened := e.in.Daemon && isRunning(d) && !hasSkipped(e.Facts, "lan")
-		e.expectChecks("duplicate-address")
+		listened := e.in.Daemon && isRunning(d) && !hasSkipped(e.Facts, finding.LAN)
+		e.expectChecks(finding.DuplicateAddress)
 		if listened {
-			e.countCheck("duplicate-address")
+			e.countCheck(finding.DuplicateAddress)
 		}
 		if !d.UsesVRRP() {
 			continue
 		}
-		e.expectChecks("vrid-collision")
+		e.expectChecks(finding.VRIDCollision)
 		if listened {
-			e.countCheck("vrid-collision")
+			e.countCheck(finding.VRIDCollision)
 		}
 	}
 }
@@ -68,13 +69,13 @@ func (e hostEvaluator) countLANChecks() {
 // to the probe, the MAC address may be that node's, so the finding is only a warning.
 func (e hostEvaluator) reportClaim(c doctor.Claim) {
 	if a, missing := slicesx.Find(e.in.Answers, func(a doctor.Reply) bool { return a.Facts == nil }); missing {
-		e.addHostFinding(Warning, "duplicate-address", "%s is using %s: this is either %s, which did not reply to "+
-			"the probe, or a host outside the cluster",
+		e.addHostFinding(finding.Warning, finding.DuplicateAddress,
+			"%s is using %s: this is either %s, which did not reply to the probe, or a host outside the cluster",
 			c.MAC, c.Address, a.Name)
 		return
 	}
-	e.addHostFinding(Broken, "duplicate-address", "%s, which is not an interface of this cluster, is using %s",
-		c.MAC, c.Address)
+	e.addHostFinding(finding.Broken, finding.DuplicateAddress,
+		"%s, which is not an interface of this cluster, is using %s", c.MAC, c.Address)
 }
 
 // isVirtualMAC reports whether mac is a VRRP virtual router MAC address (RFC 9568, section 7.3). A
@@ -120,21 +121,22 @@ func (e *evaluator) isMigrationPeerClaim(c doctor.Claim) bool {
 func (e hostEvaluator) checkForeignRouter(r doctor.ForeignRouter) {
 	switch {
 	case r.Dialect == vrrpcompat.ProtocolCARP.String():
-		severity := Note
+		severity := finding.Note
 		if r.VMAC {
-			severity = Broken
+			severity = finding.Broken
 		}
-		e.addHostFinding(severity, "vrid-collision", "%s uses CARP with id %d, the same as %s, and therefore the "+
+		e.addHostFinding(severity, finding.VRIDCollision, "%s uses CARP with id %d, the same as %s, and therefore the "+
 			"same virtual MAC address", r.From, r.VRID, r.Group)
 	case len(r.Addresses) > 0 &&
 		!slices.ContainsFunc(r.Addresses, func(a string) bool { return slices.Contains(r.GroupVIPs, a) }):
-		e.addHostFinding(Broken, "vrid-collision", "%s uses VRRP id %d, the same as %s, for other addresses: %s",
+		e.addHostFinding(finding.Broken, finding.VRIDCollision,
+			"%s uses VRRP id %d, the same as %s, for other addresses: %s",
 			r.From, r.VRID, r.Group, humanize.JoinTruncated(r.Addresses))
 	case len(r.Mismatches) > 0:
-		e.addHostFinding(Broken, "vrrp-differs", "%s shares virtual router %d with %s: %s",
+		e.addHostFinding(finding.Broken, finding.VRRPDiffers, "%s shares virtual router %d with %s: %s",
 			r.From, r.VRID, r.Group, strings.Join(r.Mismatches, "; "))
 	case r.Active && e.migrationPeer(r.Group) == nil:
-		e.addHostFinding(Note, "vrrp-differs", "%s shares virtual router %d with %s and is Active",
+		e.addHostFinding(finding.Note, finding.VRRPDiffers, "%s shares virtual router %d with %s and is Active",
 			r.From, r.VRID, r.Group)
 	}
 }

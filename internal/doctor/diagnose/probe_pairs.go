@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/slicesx"
@@ -74,37 +75,38 @@ func findPath(f *doctor.Facts, to string) (doctor.PathStats, bool) {
 
 // checkClusterPort checks TCP and UDP on the cluster port, which carries Raft and lease traffic.
 func (e *evaluator) checkClusterPort(from, to *doctor.Facts) {
-	e.expectChecks("tcp", "udp", "mtu", "rtt")
+	e.expectChecks(finding.TCP, finding.UDP, finding.MTU, finding.RTT)
 	if from.Instance < to.Instance {
-		e.expectChecks("clock-rate", "clock-wall")
+		e.expectChecks(finding.ClockRate, finding.ClockWall)
 	}
 	path, measured := findPath(from, to.Instance)
 	if !measured {
 		return
 	}
 	e.checkTCP(from, to.Name, path)
-	e.countCheck("udp")
+	e.countCheck(finding.UDP)
 	if receivedCount(to, from.Instance, 0, "", doctor.Small) == 0 {
-		e.addPairFinding(from, to, Broken, "udp", "UDP from %s does not reach %s", from.Name, to.Name)
+		e.addPairFinding(from, to, finding.Broken, finding.UDP, "UDP from %s does not reach %s", from.Name, to.Name)
 		return // the remaining checks would fail for the same reason
 	}
-	e.countCheck("mtu")
+	e.countCheck(finding.MTU)
 	switch {
 	case receivedCount(to, from.Instance, 0, "", doctor.Large) == 0:
-		e.addPairFinding(from, to, Broken, "mtu", "small UDP datagrams from %s reach %s, but those of %d bytes do not",
+		e.addPairFinding(from, to, finding.Broken, finding.MTU,
+			"small UDP datagrams from %s reach %s, but those of %d bytes do not",
 			from.Name, to.Name, from.MaxDatagramSize)
 	case path.PathMTU > 0 && path.PathMTU < from.MaxDatagramSize:
-		e.addPairFinding(from, to, Warning, "fragments",
+		e.addPairFinding(from, to, finding.Warning, finding.Fragments,
 			"the path MTU is %d, but lease datagrams can be up to %d bytes", path.PathMTU, from.MaxDatagramSize)
 	}
 	e.checkRTTAndClocks(from, to, path)
 }
 
 func (e *evaluator) checkTCP(from *doctor.Facts, to string, path doctor.PathStats) {
-	e.countCheck("tcp")
+	e.countCheck(finding.TCP)
 	if path.TCPProblem != "" {
-		e.addFinding(Broken, "tcp", nodestatus.Subject{Node: from.Name, To: to}, "%s cannot connect to %s: %s", from.Name, to,
-			path.TCPProblem)
+		e.addFinding(finding.Broken, finding.TCP, nodestatus.Subject{Node: from.Name, To: to},
+			"%s cannot connect to %s: %s", from.Name, to, path.TCPProblem)
 	}
 }
 
@@ -114,20 +116,23 @@ func (e *evaluator) checkRTTAndClocks(from, to *doctor.Facts, p doctor.PathStats
 	if p.Replies == 0 {
 		return
 	}
-	e.countCheck("rtt")
+	e.countCheck(finding.RTT)
 	lost := 1 - float64(p.Replies)/float64(max(p.Sent, 1))
 	switch {
 	case from.RenewMS > 0 && p.MedianMS > from.RenewMS:
-		e.addPairFinding(from, to, Broken, "rtt", "the round-trip time is %s, but leases are renewed every %s",
+		e.addPairFinding(from, to, finding.Broken, finding.RTT,
+			"the round-trip time is %s, but leases are renewed every %s",
 			humanize.FixedMillis(p.MedianMS), humanize.FixedMillis(from.RenewMS))
 	case lost > 0.3:
-		e.addPairFinding(from, to, Broken, "rtt", "packet loss: %d probes sent, %d answered", p.Sent, p.Replies)
+		e.addPairFinding(from, to, finding.Broken, finding.RTT,
+			"packet loss: %d probes sent, %d answered", p.Sent, p.Replies)
 	case from.LeaseMS > 0 && p.P90MS > from.LeaseMS/2:
-		e.addPairFinding(from, to, Warning, "rtt",
+		e.addPairFinding(from, to, finding.Warning, finding.RTT,
 			"the 90th percentile round-trip time is %s (maximum %s), and the lease is %s",
 			humanize.FixedMillis(p.P90MS), humanize.FixedMillis(p.MaxMS), humanize.FixedMillis(from.LeaseMS))
 	case lost > 0.1:
-		e.addPairFinding(from, to, Warning, "rtt", "packet loss: %d probes sent, %d answered", p.Sent, p.Replies)
+		e.addPairFinding(from, to, finding.Warning, finding.RTT,
+			"packet loss: %d probes sent, %d answered", p.Sent, p.Replies)
 	}
 	if from.Instance > to.Instance {
 		return // compare the clocks only once per pair
@@ -135,22 +140,22 @@ func (e *evaluator) checkRTTAndClocks(from, to *doctor.Facts, p doctor.PathStats
 	if p.RateErrPPM > 0 {
 		// On a slow path, the measurement can be too imprecise to rule out an unsafe difference.
 		if math.Abs(p.RatePPM)+p.RateErrPPM <= brokenRatePPM {
-			e.countCheck("clock-rate")
+			e.countCheck(finding.ClockRate)
 		}
 		if off := math.Abs(p.RatePPM) - p.RateErrPPM; off > warnRatePPM {
-			grade := Warning
+			severity := finding.Warning
 			if off > brokenRatePPM {
-				grade = Broken
+				severity = finding.Broken
 			}
-			e.addPairFinding(from, to, grade, "clock-rate",
+			e.addPairFinding(from, to, severity, finding.ClockRate,
 				"the clock rate of %s differs by %.0f ppm (±%.0f) from that of %s", to.Name, p.RatePPM, p.RateErrPPM,
 				from.Name)
 		}
 	}
-	e.countCheck("clock-wall")
+	e.countCheck(finding.ClockWall)
 	if math.Abs(p.WallOffsetMS) > noteWallOffsetMS+p.MedianMS {
-		e.addPairFinding(from, to, Note, "clock-wall", "the wall clock of %s is %.1f s ahead of %s", to.Name,
-			p.WallOffsetMS/1000, from.Name)
+		e.addPairFinding(from, to, finding.Note, finding.ClockWall,
+			"the wall clock of %s is %.1f s ahead of %s", to.Name, p.WallOffsetMS/1000, from.Name)
 	}
 }
 
@@ -174,22 +179,22 @@ func (e *evaluator) checkSharedLANs(from, to *doctor.Facts) {
 
 // expectLANChecks records the checks that apply to frames from the interface out to in.
 func (e *evaluator) expectLANChecks(out, in doctor.Interface) {
-	e.expectChecks("lan", "mtu")
+	e.expectChecks(finding.LAN, finding.MTU)
 	if out.Adverts4 && in.Adverts4 {
-		e.expectChecks("multicast", "protocol-112")
+		e.expectChecks(finding.Multicast, finding.Protocol112)
 	}
 	if out.Adverts6 && in.Adverts6 {
-		e.expectChecks("multicast", "protocol-112")
+		e.expectChecks(finding.Multicast, finding.Protocol112)
 	}
 	if out.VMAC {
-		e.expectChecks("forged-mac")
+		e.expectChecks(finding.ForgedMAC)
 	}
 	v4, v6 := splitByFamily(in.VIPs)
 	if len(v4) > 0 {
-		e.expectChecks("garp")
+		e.expectChecks(finding.GARP)
 	}
 	if len(v6) > 0 {
-		e.expectChecks("na")
+		e.expectChecks(finding.NA)
 	}
 }
 
@@ -200,29 +205,31 @@ func isRunning(d doctor.Interface) bool {
 
 func (e *evaluator) checkSharedLAN(from, to *doctor.Facts, out, in doctor.Interface) {
 	arrived := func(k doctor.Kind) bool { return receivedCount(to, from.Instance, out.Index, in.Name, k) > 0 }
-	require := func(id, format string, passed bool, args ...any) {
+	require := func(id finding.ID, format string, passed bool, args ...any) {
 		e.countCheck(id)
 		if !passed {
-			e.addFinding(Broken, id, nodestatus.Subject{Node: from.Name, To: to.Name, Interface: in.Name}, format, args...)
+			e.addFinding(finding.Broken, id, nodestatus.Subject{Node: from.Name, To: to.Name, Interface: in.Name},
+				format, args...)
 		}
 	}
 	if from.Instance < to.Instance && out.MTU != in.MTU {
-		e.addFinding(Warning, "mtu-differs", nodestatus.Subject{Node: from.Name, To: to.Name, Interface: in.Name},
+		e.addFinding(finding.Warning, finding.MTUDiffers,
+			nodestatus.Subject{Node: from.Name, To: to.Name, Interface: in.Name},
 			"%s on %s has MTU %d, but %s on %s has MTU %d", out.Name, from.Name, out.MTU, in.Name, to.Name, in.MTU)
 	}
-	require("lan", "broadcasts from %s do not reach %s", arrived(doctor.Broadcast), from.Name, to.Name)
+	require(finding.LAN, "broadcasts from %s do not reach %s", arrived(doctor.Broadcast), from.Name, to.Name)
 	if !arrived(doctor.Broadcast) {
 		return // the remaining checks would fail for the same reason
 	}
 	if out.MTU <= in.MTU {
-		require("mtu", "frames from %s of %d bytes do not reach %s, but small ones do",
+		require(finding.MTU, "frames from %s of %d bytes do not reach %s, but small ones do",
 			arrived(doctor.FullSize), from.Name, out.MTU, to.Name)
 	}
 	adverts := func(multicast, vrrp doctor.Kind, group netip.Addr) {
 		arrives := arrived(vrrp) || arrived(multicast)
-		require("multicast", "multicast to %s from %s does not reach %s", arrives, group, from.Name, to.Name)
+		require(finding.Multicast, "multicast to %s from %s does not reach %s", arrives, group, from.Name, to.Name)
 		if arrives {
-			require("protocol-112", "IP protocol 112 to %s from %s does not reach %s, but UDP does",
+			require(finding.Protocol112, "IP protocol 112 to %s from %s does not reach %s, but UDP does",
 				arrived(vrrp), group, from.Name, to.Name)
 		}
 	}
@@ -233,7 +240,7 @@ func (e *evaluator) checkSharedLAN(from, to *doctor.Facts, out, in doctor.Interf
 		adverts(doctor.Multicast6, doctor.Protocol6, doctor.Group6)
 	}
 	if out.VMAC {
-		require("forged-mac", "frames from %s with a different source MAC address do not reach %s",
+		require(finding.ForgedMAC, "frames from %s with a different source MAC address do not reach %s",
 			arrived(doctor.Forged), from.Name, to.Name)
 	}
 	e.checkNeighborUpdates(from, to, in)
@@ -246,10 +253,10 @@ func (e *evaluator) checkNeighborUpdates(from, to *doctor.Facts, in doctor.Inter
 		if update.From != from.Instance || update.Interface != in.Name {
 			continue
 		}
-		id := "garp"
+		id := finding.GARP
 		what := "a gratuitous ARP"
 		if update.IPv6 {
-			id = "na"
+			id = finding.NA
 			what = "a Neighbor Advertisement"
 		}
 		e.countCheck(id)
@@ -258,7 +265,7 @@ func (e *evaluator) checkNeighborUpdates(from, to *doctor.Facts, in doctor.Inter
 			if !update.IPv6 && in.Sysctls["drop_gratuitous_arp"] == 1 {
 				because = ": drop_gratuitous_arp is 1 on that node"
 			}
-			e.addFinding(Broken, id, nodestatus.Subject{Node: from.Name, To: to.Name, Interface: in.Name},
+			e.addFinding(finding.Broken, id, nodestatus.Subject{Node: from.Name, To: to.Name, Interface: in.Name},
 				"%s from %s does not update the neighbour entry on %s%s", what, from.Name, to.Name, because)
 		}
 	}

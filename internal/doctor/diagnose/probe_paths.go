@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/paths/pathstate"
 	"github.com/quorate/quorate/internal/util/humanize"
 )
@@ -15,8 +16,8 @@ func (e *evaluator) checkNetworks(from, to *doctor.Facts) {
 		e.checkClusterPort(from, to)
 		return
 	}
-	e.expectChecks("network-path")
-	e.countCheck("network-path")
+	e.expectChecks(finding.NetworkPath)
+	e.countCheck(finding.NetworkPath)
 	faultOn := func(network pathstate.Path) string {
 		return describePortFault(factsOn(network, from), factsOn(network, to))
 	}
@@ -26,7 +27,7 @@ func (e *evaluator) checkNetworks(from, to *doctor.Facts) {
 	}
 	e.checkClusterPort(factsOn(better, from), factsOn(better, to))
 	if fault := faultOn(better.Other()); fault != "" {
-		e.addPairFinding(from, to, Warning, "network-path", "on the %s network, %s", better.Other(), fault)
+		e.addPairFinding(from, to, finding.Warning, finding.NetworkPath, "on the %s network, %s", better.Other(), fault)
 	}
 }
 

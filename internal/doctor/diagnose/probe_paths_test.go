@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/paths/pathstate"
 )
 
@@ -34,7 +35,7 @@ func TestFaultsOnTwoNetworks(t *testing.T) {
 		}
 	}
 	for _, tc := range []struct {
-		id     string // of the finding if both networks have the fault
+		id     finding.ID // of the finding if both networks have the fault
 		inject func(from, to *doctor.Facts)
 	}{
 		{"udp", func(_, to *doctor.Facts) { drop(to, doctor.Small) }},
@@ -48,16 +49,17 @@ func TestFaultsOnTwoNetworks(t *testing.T) {
 			for _, n := range networks {
 				tc.inject(factsOn(n, in.Answers[0].Facts), factsOn(n, in.Answers[1].Facts))
 			}
-			return slices.DeleteFunc(Examine(in).Findings, func(f doctor.Finding) bool { return f.Severity == doctor.OK })
+			return slices.DeleteFunc(Examine(in).Findings, func(f doctor.Finding) bool { return f.Severity == finding.OK })
 		}
 		for _, n := range pathstate.Both {
 			got := examine(n)
-			if len(got) != 1 || got[0].ID != "network-path" || got[0].Severity != doctor.Warning ||
+			if len(got) != 1 || got[0].ID != "network-path" || got[0].Severity != finding.Warning ||
 				!strings.Contains(got[0].Message, n.String()) {
 				t.Errorf("%s fault on the %s network: findings = %+v, want one warning about that network", tc.id, n, got)
 			}
 		}
-		if got := examine(pathstate.Both[:]...); len(got) == 0 || got[0].ID != tc.id || got[0].Severity != doctor.Broken {
+		got := examine(pathstate.Both[:]...)
+		if len(got) == 0 || got[0].ID != tc.id || got[0].Severity != finding.Broken {
 			t.Errorf("%s fault on both networks: findings = %+v, want that finding first, as broken", tc.id, got)
 		}
 	}

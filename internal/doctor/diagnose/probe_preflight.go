@@ -4,47 +4,41 @@ import (
 	"cmp"
 
 	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/nodestatus"
 )
 
-// preflightGrades maps the severities in a doctor.Preflight to grades.
-var preflightGrades = map[doctor.Severity]Grade{doctor.Note: Note, doctor.Warning: Warning, doctor.Broken: Broken}
-
 // checkPreflight reports what the tests of `quorate check` found on the node.
 func (e hostEvaluator) checkPreflight() {
-	e.expectChecks("config")
+	e.expectChecks(finding.Config)
 	if e.Preflight == nil {
-		if !hasSkipped(e.Facts, "config") {
-			e.addAdvisedFinding(Note, "unknown", nodestatus.Subject{Node: e.Name},
+		if !hasSkipped(e.Facts, finding.Config) {
+			e.addAdvisedFinding(finding.Note, finding.Unknown, nodestatus.Subject{Node: e.Name},
 				"config, standby: version "+e.Version+" does not run these tests",
 				"run `quorate check` and `quorate status` on that node, or upgrade it")
 		}
 		return
 	}
 	// The status may have reported these conditions already.
-	known := map[string]bool{}
+	known := map[finding.ID]bool{}
 	for _, f := range e.findings {
-		if cmp.Or(f.Node, e.in.Node) == e.Name && (f.ID == "not-applied" || f.ID == "address-gone") {
+		if cmp.Or(f.Node, e.in.Node) == e.Name && (f.ID == finding.NotApplied || f.ID == finding.AddressGone) {
 			known[f.ID] = true
 		}
 	}
-	e.countCheck("config")
+	e.countCheck(finding.Config)
 	for _, found := range e.Preflight.Findings {
 		if !known[found.ID] {
 			e.addPreflightFinding(e.Name, found)
 		}
-		if found.Severity != doctor.Note || found.ID == "unknown" {
-			e.refuted["config"] = true
+		if found.Severity != finding.Note || found.ID == finding.Unknown {
+			e.refuted[finding.Config] = true
 		}
 	}
 }
 
 func (e *evaluator) addPreflightFinding(node string, found doctor.Finding) {
-	if found.ID == "" || found.Message == "" {
-		return
+	if f, ok := decodePreflight(node, found); ok {
+		e.findings = append(e.findings, f)
 	}
-	grade := cmp.Or(preflightGrades[found.Severity], Warning)
-	advice := cmp.Or(found.Advice, catalog[found.ID].fix)
-	f := newFinding(found.ID, grade, found.Message, advice)
-	e.findings = append(e.findings, f.withCode(found.Code).about(node))
 }

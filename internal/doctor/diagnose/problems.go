@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
 )
@@ -47,7 +48,7 @@ func PrimaryProblems(s nodestatus.Status) []nodestatus.Problem {
 
 // problemFinding returns the finding for a problem of the named node.
 func problemFinding(node string, p nodestatus.Problem) Finding {
-	f := newFinding("problem", Warning, p.Message, "").withCode(p.Code).about(node)
+	f := newFinding(finding.Problem, finding.Warning, p.Message, "").withCode(p.Code).about(node)
 	if p.Group != "" {
 		f.Group = p.Group
 		f.Groups = []string{p.Group}

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
@@ -45,7 +46,7 @@ func releasedReport(node string, r nodestatus.ReportedFinding) nodestatus.Report
 	rename := strings.NewReplacer("this node", node, "this host", node)
 	r.Message = rename.Replace(r.Message)
 	r.Advice = rename.Replace(r.Advice)
-	if r.ID == "check" {
+	if r.ID == finding.Check {
 		r.Node = node
 	}
 	return r

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/nodestatus"
 )
 
@@ -26,45 +27,45 @@ var testClaim = nodestatus.ClaimStatus{Address: "10.0.0.200", MAC: "02::9", Coun
 func TestSameVerdictOnEveryNode(t *testing.T) {
 	outranked := &nodestatus.VRRPStatus{Routers: []nodestatus.RouterStatus{{Outranked: &nodestatus.RivalStatus{}}}}
 	for name, tc := range map[string]struct {
-		change func(s *nodestatus.Status, v *nodestatus.VIPStatus)
-		id     string
-		grade  Grade
+		change   func(s *nodestatus.Status, v *nodestatus.VIPStatus)
+		id       finding.ID
+		severity finding.Severity
 	}{
 		"another host claims the VIP": {func(_ *nodestatus.Status, v *nodestatus.VIPStatus) {
 			v.Claims = []nodestatus.ClaimStatus{testClaim}
-		}, "duplicate-address", Unsafe},
+		}, "duplicate-address", finding.Unsafe},
 		"another host has the VIP": {func(_ *nodestatus.Status, v *nodestatus.VIPStatus) {
 			v.State = nodestatus.GroupFault
 			v.Open = false
 			v.Conflict = &nodestatus.TakenStatus{Address: "10.0.0.200"}
-		}, "duplicate-address", Outage},
+		}, "duplicate-address", finding.Outage},
 		"the owner yields to a VRRP router": {func(_ *nodestatus.Status, v *nodestatus.VIPStatus) {
 			v.State = nodestatus.GroupYielded
 			v.Open = false
 			v.Problem = "router takes precedence"
 			v.VRRP = outranked
-		}, "outranked", Warning},
+		}, "outranked", finding.Warning},
 		"the owner and a VRRP router both hold the VIP": {func(_ *nodestatus.Status, v *nodestatus.VIPStatus) {
 			v.VRRP = &nodestatus.VRRPStatus{Routers: []nodestatus.RouterStatus{{Alarm: true}}}
-		}, "outranked", Unsafe},
+		}, "outranked", finding.Unsafe},
 		"a health check fails on the owner": {func(_ *nodestatus.Status, v *nodestatus.VIPStatus) {
 			v.Failing = true
 			v.SetFailures([]nodestatus.Failure{{Text: "check page"}}, nil)
-		}, "check", Warning},
+		}, "check", finding.Warning},
 		"a sysctl blocks clients": {func(s *nodestatus.Status, v *nodestatus.VIPStatus) {
 			v.Addresses = []string{"10.0.0.200/24"}
 			s.Settings = []nodestatus.SettingStatus{{ID: "arp-ignore", Addresses: []string{"10.0.0.200"}}}
-		}, "arp-ignore", Outage},
+		}, "arp-ignore", finding.Outage},
 		"the weaker fence": {func(s *nodestatus.Status, _ *nodestatus.VIPStatus) {
 			s.Fence = nodestatus.FenceLifetime
-		}, "fence", Warning},
+		}, "fence", finding.Warning},
 		"packet loss between the owner and another node": {func(s *nodestatus.Status, _ *nodestatus.VIPStatus) {
 			s.Members[1].Link = &nodestatus.LinkQuality{LossOut: 0.3}
-		}, "packet-loss", Warning},
+		}, "packet-loss", finding.Warning},
 		"only the owner cannot reach a node": {func(s *nodestatus.Status, _ *nodestatus.VIPStatus) {
 			s.Members[1].Alive = false
 			s.Members[1].Indirect = true
-		}, "node-silent", Broken},
+		}, "node-silent", finding.Broken},
 	} {
 		t.Run(name, func(t *testing.T) {
 			owner, standby := ownerAndStandby()
@@ -72,8 +73,8 @@ func TestSameVerdictOnEveryNode(t *testing.T) {
 			standby.VIPs[0].Open = owner.VIPs[0].Open
 			standby.Members[0].Findings = FindingsToReport(owner)
 			for _, s := range []nodestatus.Status{owner, standby} {
-				if got := Findings(s); len(got) != 1 || got[0].ID != tc.id || got[0].Grade != tc.grade {
-					t.Errorf("findings on %s = %+v, want only %s with grade %s", s.Node, got, tc.id, tc.grade)
+				if got := Findings(s); len(got) != 1 || got[0].ID != tc.id || got[0].Severity != tc.severity {
+					t.Errorf("findings on %s = %+v, want only %s with severity %s", s.Node, got, tc.id, tc.severity)
 				}
 			}
 			if got := Summarize(standby, Findings(standby)).Message; strings.Contains(got, "this node") ||
@@ -94,8 +95,8 @@ func TestIgnoredReports(t *testing.T) {
 		"the group is deleted":   func(s *nodestatus.Status, _ *nodestatus.ReportedFinding) { s.VIPs = nil },
 		"an earlier epoch":       func(s *nodestatus.Status, _ *nodestatus.ReportedFinding) { s.VIPs[0].Epoch++ },
 		"the group is up by now": func(_ *nodestatus.Status, r *nodestatus.ReportedFinding) { r.Open = false },
-		"an unknown grade":       func(_ *nodestatus.Status, r *nodestatus.ReportedFinding) { r.Grade = "dire" },
-		"no grade":               func(_ *nodestatus.Status, r *nodestatus.ReportedFinding) { r.Grade = "" },
+		"an unknown severity":    func(_ *nodestatus.Status, r *nodestatus.ReportedFinding) { r.Grade = "dire" },
+		"no severity":            func(_ *nodestatus.Status, r *nodestatus.ReportedFinding) { r.Grade = "" },
 	} {
 		owner, standby := ownerAndStandby()
 		owner.VIPs[0].Claims = []nodestatus.ClaimStatus{testClaim}
@@ -235,7 +236,8 @@ func TestOwnerReportIsNotHiddenByStandby(t *testing.T) {
 	for name, reports := range map[string][]nodestatus.ReportedFinding{
 		"current": FindingsToReport(owner),
 		"released": {
-			{ID: "check", Grade: "warning", Message: "refused by this node", Group: "web", GroupCount: 1, Open: true},
+			{ID: "check", Grade: "warning", Message: "refused by this node", Group: "web", GroupCount: 1,
+				Open: true},
 		},
 	} {
 		standby.Members[0].Findings = reports

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
 )
@@ -11,7 +12,7 @@ import (
 // A Summary is the headline of a status report: the overall state, the recommended action if
 // something is wrong, and the facts on which the assessment is based.
 type Summary struct {
-	Grade                  Grade
+	Verdict                finding.Severity
 	Message, Advice, Basis string
 	// Headline is Message with the id of the finding, for terminals.
 	Headline string
@@ -20,9 +21,9 @@ type Summary struct {
 // Summarize returns the Summary of a status and its findings, which must be in the order that
 // Findings returns.
 func Summarize(s nodestatus.Status, all []Finding) Summary {
-	out := Summary{Grade: WorstGrade(all)}
+	out := Summary{Verdict: Verdict(all)}
 	switch {
-	case out.Grade > Note:
+	case out.Verdict > finding.OK:
 		others := ""
 		if more := len(RootCauses(all)) - 1; more > 0 {
 			others = fmt.Sprintf(" (and %d more below)", more)
@@ -50,7 +51,7 @@ func Summarize(s nodestatus.Status, all []Finding) Summary {
 }
 
 // WithID returns the message of a finding followed by the id under which docs/findings.md lists it.
-func WithID(message, id string) string { return message + " [" + id + "]" }
+func WithID(message string, id finding.ID) string { return message + " [" + string(id) + "]" }
 
 // DescribeFence formats how leases are enforced (bpf or lifetime), followed by how the BPF programs
 // are attached, if that is known.

@@ -1,11 +1,14 @@
 package diagnose
 
-import "github.com/quorate/quorate/internal/nodestatus"
+import (
+	"github.com/quorate/quorate/internal/finding"
+	"github.com/quorate/quorate/internal/nodestatus"
+)
 
 // unappliedFindings reports a configuration file whose edits were not applied to the cluster.
 func unappliedFindings(s nodestatus.Status) (out findingList) {
 	if f := s.UnappliedFile; f != nil {
-		out.add("not-applied", Warning, f.Hint, "%s", unappliedMessage(f))
+		out.add(finding.NotApplied, finding.Warning, f.Hint, "%s", unappliedMessage(f))
 	}
 	return out
 }

@@ -48,7 +48,7 @@ func TestFindingsOnEveryNode(t *testing.T) {
 	for _, s := range []nodestatus.Status{n1, n2} {
 		var got []string
 		for _, f := range Findings(s) {
-			got = append(got, f.Grade.String()+" "+f.ID)
+			got = append(got, f.Severity.Verdict().String()+" "+string(f.ID))
 		}
 		slices.Sort(got)
 		if want := []string{"warning hook-failed", "warning not-applied"}; !slices.Equal(got, want) {

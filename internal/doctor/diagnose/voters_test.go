@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/nodestatus"
 )
 
@@ -82,7 +83,7 @@ func TestUnableVoter(t *testing.T) {
 	if got := FaultTolerance(restarted); got != 0 {
 		t.Errorf("FaultTolerance(three voters, one not confirming leases yet) = %d, want 0", got)
 	}
-	if f := hostFindings(s); len(f) != 1 || f[0].Grade != Warning ||
+	if f := hostFindings(s); len(f) != 1 || f[0].Severity != finding.Warning ||
 		!strings.Contains(f[0].Message, "node 2 is reachable but not operational: it receives no packets") {
 		t.Errorf("hostFindings() = %+v, want one warning that node 2 is reachable but not operational, with the reason",
 			f)

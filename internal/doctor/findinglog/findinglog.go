@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
 )
@@ -28,10 +29,10 @@ const (
 
 // A kind identifies a finding, apart from its groups.
 type kind struct {
-	id      string
+	id      finding.ID
 	code    nodestatus.Code
 	subject nodestatus.Subject
-	grade   diagnose.Grade
+	verdict finding.Severity
 }
 
 // A key identifies a condition: a finding for one group, or for none. Findings are tracked by group
@@ -101,9 +102,8 @@ func (l *Logger) observe(now time.Time, f diagnose.Finding) (due []key) {
 	if len(groups) == 0 {
 		groups = []string{""}
 	}
-	grade := diagnose.WorstGrade([]diagnose.Finding{f})
 	for _, group := range groups {
-		k := key{kind{f.ID, f.Code, f.Subject, grade}, group}
+		k := key{kind{f.ID, f.Code, f.Subject, f.Severity.Verdict()}, group}
 		c := l.conditions[k]
 		switch {
 		case c == nil || !c.endedAt.IsZero():
@@ -117,7 +117,7 @@ func (l *Logger) observe(now time.Time, f diagnose.Finding) (due []key) {
 			due = append(due, k)
 		}
 		// A finding that has become more severe has not ended.
-		for k.grade--; k.grade >= diagnose.Warning; k.grade-- {
+		for k.verdict--; k.verdict >= finding.Warning; k.verdict-- {
 			if milder := l.conditions[k]; milder != nil {
 				milder.markPresent(now)
 			}
@@ -139,7 +139,7 @@ func (l *Logger) begin(now time.Time, s *nodestatus.Status, f diagnose.Finding, 
 	}
 	if logged == nothing {
 		level := slog.LevelWarn
-		if f.Grade >= diagnose.Outage {
+		if f.Severity >= finding.Outage {
 			level = slog.LevelError
 		}
 		if !l.allow(now, level) {
@@ -204,7 +204,8 @@ func (l *Logger) sweep(now time.Time) map[kind][]key {
 
 // compareKinds sorts the most severe kind first.
 func compareKinds(a, b kind) int {
-	return cmp.Or(cmp.Compare(b.grade, a.grade), cmp.Compare(a.code, b.code), cmp.Compare(a.subject.Node, b.subject.Node))
+	return cmp.Or(cmp.Compare(b.verdict, a.verdict), cmp.Compare(a.code, b.code),
+		cmp.Compare(a.subject.Node, b.subject.Node))
 }
 
 // allow reports whether the rate limit permits a line. It logs the first refusal in each minute.
@@ -224,9 +225,9 @@ func (l *Logger) allow(now time.Time, level slog.Level) bool {
 func describe(keys []key) []slog.Attr {
 	k := keys[0]
 	attrs := []slog.Attr{
-		slog.String("id", k.id),
+		slog.String("id", string(k.id)),
 		slog.String("code", string(k.code)),
-		slog.String("grade", k.grade.String()),
+		slog.String("grade", k.verdict.String()),
 	}
 	attrs = appendNonEmpty(attrs, "node", k.subject.Node)
 	attrs = appendNonEmpty(attrs, "to", k.subject.To)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/nodestatus"
 )
 
@@ -49,9 +50,9 @@ func (r *rig) want(situation string, texts ...string) {
 	r.out.Reset()
 }
 
-func finding(code nodestatus.Code, grade diagnose.Grade, node string, groups ...string) diagnose.Finding {
+func newFinding(code nodestatus.Code, severity finding.Severity, node string, groups ...string) diagnose.Finding {
 	subject := nodestatus.Subject{Node: node}
-	return diagnose.Finding{ID: string(code), Code: code, Grade: grade, Subject: subject, Groups: groups}
+	return diagnose.Finding{ID: finding.ID(code), Code: code, Severity: severity, Subject: subject, Groups: groups}
 }
 
 func groupNames(from, to int) (names []string) {
@@ -73,12 +74,12 @@ func TestOutageFromStatus(t *testing.T) {
 		`what="web: the VIP is down: no node owns it" do="quorate explain web"`)
 }
 
-func TestChangeOfGrade(t *testing.T) {
+func TestChangeOfSeverity(t *testing.T) {
 	r := newRig(t)
-	warning := finding("node-silent", diagnose.Warning, "n1")
+	warning := newFinding("node-silent", finding.Warning, "n1")
 	r.run(20, warning)
 	r.want("a lasting warning", `level=WARN msg="finding began" id=node-silent code=node-silent grade=warning node=n1`)
-	r.run(20, finding("node-silent", diagnose.Outage, "n1"))
+	r.run(20, newFinding("node-silent", finding.Outage, "n1"))
 	r.want("the warning became an outage", "level=ERROR")
 	r.run(20, warning)
 	r.want("the outage became a warning", "grade=outage node=n1 lasted=20s")
@@ -92,18 +93,18 @@ func TestChangeOfGrade(t *testing.T) {
 
 func TestNormalOperationIsSilent(t *testing.T) {
 	r := newRig(t)
-	down := finding("owner-not-serving", diagnose.Outage, "n1", "web")
+	down := newFinding("owner-not-serving", finding.Outage, "n1", "web")
 	r.status.Quorum = false
-	r.run(20, finding("not-formed", diagnose.Outage, ""))
+	r.run(20, newFinding("not-formed", finding.Outage, ""))
 	r.want("start")
 	r.status.Quorum = true
-	r.run(6, finding("node-silent", diagnose.Warning, "n1"))
+	r.run(6, newFinding("node-silent", finding.Warning, "n1"))
 	r.want("restart of a peer")
 	r.run(2, down)
-	r.run(30, finding("waiting-for-hook", diagnose.Outage, "n1", "web"))
+	r.run(30, newFinding("waiting-for-hook", finding.Outage, "n1", "web"))
 	r.want("planned move with a slow hook")
 	for i := 0; i < 2000; i += 250 {
-		r.run(2, finding(down.Code, down.Grade, "n1", groupNames(i, i+250)...))
+		r.run(2, newFinding(down.Code, down.Severity, "n1", groupNames(i, i+250)...))
 	}
 	r.want("drain of 2,000 groups")
 	r.status.State = nodestatus.NodeStopping
@@ -114,15 +115,15 @@ func TestNormalOperationIsSilent(t *testing.T) {
 func TestFailedStartIsLogged(t *testing.T) {
 	r := newRig(t)
 	r.status = nodestatus.Status{Node: "n2"}
-	r.run(40, finding("no-quorum", diagnose.Outage, ""))
+	r.run(40, newFinding("no-quorum", finding.Outage, ""))
 	r.want("no quorum for 40 s after the start", "level=ERROR")
 }
 
 func TestNothingEndsWithoutQuorum(t *testing.T) {
 	r := newRig(t)
-	r.run(10, finding("unowned", diagnose.Outage, "", "web"))
+	r.run(10, newFinding("unowned", finding.Outage, "", "web"))
 	r.status.Quorum = false
-	r.run(60, finding("no-quorum", diagnose.Outage, ""))
+	r.run(60, newFinding("no-quorum", finding.Outage, ""))
 	r.want("quorum lost during an outage", began)
 }
 
@@ -130,7 +131,7 @@ func TestFlapping(t *testing.T) {
 	for seconds, want := range map[int][]string{2: {began, ended}, 10: {began, ended, began, ended}} {
 		r := newRig(t)
 		for range 100 {
-			r.run(seconds, finding("no-lan", diagnose.Outage, "n1", "web"))
+			r.run(seconds, newFinding("no-lan", finding.Outage, "n1", "web"))
 			r.run(seconds)
 		}
 		r.run(70)
@@ -140,9 +141,9 @@ func TestFlapping(t *testing.T) {
 
 func TestManyGroups(t *testing.T) {
 	r := newRig(t)
-	r.run(10, finding("unowned", diagnose.Outage, "", groupNames(0, 2000)...))
+	r.run(10, newFinding("unowned", finding.Outage, "", groupNames(0, 2000)...))
 	r.want("2,000 groups are down", `groups="g0000, `)
-	r.run(10, finding("unowned", diagnose.Outage, "", "g0000"))
+	r.run(10, newFinding("unowned", finding.Outage, "", "g0000"))
 	r.want("all but the first are up", `ended" id=unowned code=unowned grade=outage groups="g0001, `)
 }
 
@@ -150,11 +151,11 @@ func TestRateLimit(t *testing.T) {
 	r := newRig(t)
 	var all []diagnose.Finding
 	for _, node := range groupNames(0, maxLinesPerMinute+1) {
-		all = append(all, finding("node-silent", diagnose.Warning, node))
+		all = append(all, newFinding("node-silent", finding.Warning, node))
 	}
 	r.run(20, all...)
 	r.want("too many warnings", append(strings.Fields(strings.Repeat("began ", maxLinesPerMinute)), "too many")...)
-	all = append(all, finding("unowned", diagnose.Outage, "", "web"))
+	all = append(all, newFinding("unowned", finding.Outage, "", "web"))
 	r.run(10, all...)
 	r.want("an outage in the same minute", "level=ERROR")
 	r.run(60, all...)
@@ -163,8 +164,8 @@ func TestRateLimit(t *testing.T) {
 
 func TestLoggedAtSource(t *testing.T) {
 	r := newRig(t)
-	r.run(20, finding(nodestatus.CodeDiskFailed, diagnose.Warning, "n2"),
-		finding("hook-failed", diagnose.Warning, "n2", "web"), finding("hook-failed", diagnose.Warning, "n1", "db"))
+	r.run(20, newFinding(nodestatus.CodeDiskFailed, finding.Warning, "n2"),
+		newFinding("hook-failed", finding.Warning, "n2", "web"), newFinding("hook-failed", finding.Warning, "n1", "db"))
 	r.want("failures on this node and on n1", "node=n1 group=db")
 	r.run(20)
 	r.want("the failures are gone", "node=n1 group=db lasted", "node=n2 group=web lasted")

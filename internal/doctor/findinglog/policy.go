@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/nodestatus"
 )
 
@@ -18,7 +19,8 @@ const (
 // routineCodes are the conditions that normal starts and planned moves pass through, and that take
 // as long as the hooks or the number of groups require.
 var routineCodes = []nodestatus.Code{
-	"joining", "new-group", "never-owned", "waiting-for-hook", "versions", nodestatus.CodeStartPeriod,
+	nodestatus.Code(finding.Joining), nodestatus.Code(finding.Versions),
+	diagnose.CodeNewGroup, diagnose.CodeNeverOwned, diagnose.CodeWaitingForHook, nodestatus.CodeStartPeriod,
 	nodestatus.CodeOtherStopping, nodestatus.CodeOwnerStopping, nodestatus.CodeOwnerStarting,
 }
 
@@ -26,7 +28,7 @@ func beginDelay(f diagnose.Finding) time.Duration {
 	switch {
 	case slices.Contains(routineCodes, f.Code):
 		return routineDelay
-	case f.Grade >= diagnose.Outage:
+	case f.Severity >= finding.Outage:
 		return outageDelay
 	}
 	return warningDelay
@@ -69,16 +71,17 @@ var sourceCoverage = map[nodestatus.Code]coverage{
 	nodestatus.CodeRemovalFailed:      beginning,
 	nodestatus.CodeSecretsNotReloaded: beginning,
 	nodestatus.CodeVIPInTwoClusters:   beginning,
-	"duplicate-address":               beginning,
-	"fence":                           beginning,
-	"hook-failed":                     beginning,
-	"removed":                         beginning,
-	"stop-hook-failed":                beginning,
+
+	nodestatus.Code(finding.DuplicateAddress): beginning,
+	nodestatus.Code(finding.Fence):            beginning,
+	nodestatus.Code(finding.HookFailed):       beginning,
+	nodestatus.Code(finding.Removed):          beginning,
+	nodestatus.Code(finding.StopHookFailed):   beginning,
 }
 
 // loggedAtSource returns what this node's log has about f already.
 func loggedAtSource(s *nodestatus.Status, f diagnose.Finding) coverage {
-	if f.Code == "no-quorum" && s.State == nodestatus.NodeRunning {
+	if f.Code == diagnose.CodeNoQuorum && s.State == nodestatus.NodeRunning {
 		return beginningAndEnd // as "lost quorum" and "quorum restored"
 	}
 	reportedByPeer := slices.ContainsFunc(s.Members, func(m nodestatus.MemberStatus) bool {

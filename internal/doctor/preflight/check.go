@@ -20,6 +20,7 @@ import (
 	"github.com/quorate/quorate/internal/doctor"
 	"github.com/quorate/quorate/internal/doctor/collect"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/host"
 	"github.com/quorate/quorate/internal/initsys"
 	"github.com/quorate/quorate/internal/keepalived/running"
@@ -69,13 +70,13 @@ func Check(ctx context.Context, in io.Reader, file string) (Result, error) {
 		IsNonMember:       func(cfg *config.Config) bool { return notANodeReason(cfg, links) != "" },
 	}.Parse(r.File, text)
 	if err != nil {
-		r.addErrors(kindConfig, splitErrors(err)...)
+		r.addErrors(finding.Config, splitErrors(err)...)
 		return r, nil
 	}
 	r.checkSettings(cfg)
 	if reason := notANodeReason(cfg, links); reason != "" {
 		r.Notes = append([]string{reason}, cfg.Taken...)
-		r.addErrors(kindConfig, splitErrors(config.CheckLimits(cfg))...)
+		r.addErrors(finding.Config, splitErrors(config.CheckLimits(cfg))...)
 		r.Valid = r.errorCount() == 0
 		if r.Valid {
 			r.Config = cfg
@@ -95,8 +96,8 @@ func Check(ctx context.Context, in io.Reader, file string) (Result, error) {
 // checkSettings adds the notes and warnings that do not depend on the host.
 func (r *Result) checkSettings(cfg *config.Config) {
 	r.Notes = cfg.Taken
-	r.addWarnings(kindConfigWarning, cfg.WarningDetails()...)
-	r.warnProblems(kindConfigWarning, cfg, config.IneffectiveWeights(cfg.Document, cfg.Election, len(cfg.Peers))...)
+	r.addWarnings(finding.ConfigWarning, cfg.WarningDetails()...)
+	r.warnProblems(finding.ConfigWarning, cfg, config.IneffectiveWeights(cfg.Document, cfg.Election, len(cfg.Peers))...)
 }
 
 // checkNode validates cfg against this host, for both `quorate check` and `quorate doctor`. It returns
@@ -112,7 +113,7 @@ func (r *Result) checkNode(cfg *config.Config) ([]config.Link, error) {
 	if cfg.Election == config.ElectRaft {
 		r.checkKeys(cfg)
 		r.checkContainer(cfg)
-		r.warnProblems(kindSecondNetwork, cfg, config.SecondNetworkWarnings(cfg, links)...)
+		r.warnProblems(finding.SecondNetwork, cfg, config.SecondNetworkWarnings(cfg, links)...)
 	}
 	r.Starts = r.errorCount() == n && selectStartupCheck(r.File, cfg)(cfg, present) == nil
 	r.OK = r.errorCount() == 0
@@ -123,18 +124,19 @@ func (r *Result) checkNode(cfg *config.Config) ([]config.Link, error) {
 	return links, nil
 }
 
-// checkGroups validates the addresses, groups, health checks and hooks of cfg against this host.
+// checkGroups validates the addresses, groups, health checks and hooks of cfg against this host. All
+// errors at one key get the same ID, which depends on the validators that object to that key.
 func (r *Result) checkGroups(cfg *config.Config, links []config.Link) {
-	kindByKey := map[string]kind{"http": kindConfig}
+	idByKey := map[string]finding.ID{"http": finding.Config}
 	for _, e := range splitErrors(config.CheckLimits(cfg)) {
-		kindByKey[e.Path] = kindConfig
+		idByKey[e.Path] = finding.Config
 	}
 	for _, e := range splitErrors(config.CheckNode(cfg, links)) {
-		kindByKey[e.Path] = kindByHand
+		idByKey[e.Path] = finding.ByHand
 	}
-	kindByKey["address"] = kindAddressGone
+	idByKey["address"] = finding.AddressGone
 	for _, e := range splitErrors(config.CheckHost(cfg, links)) {
-		r.addErrors(cmp.Or(kindByKey[e.Path], kindHostMismatch), e)
+		r.addErrors(cmp.Or(idByKey[e.Path], finding.HostMismatch), e)
 	}
 	r.checkPrograms(cfg)
 	r.checkOtherFences(cfg)
@@ -172,14 +174,14 @@ func (r *Result) excludeKeepalivedVIPs(cfg *config.Config, links []config.Link) 
 // this host, and a mistake afterwards.
 func (r *Result) warnAboutKeepalived(cfg *config.Config, vip netip.Prefix, link string) {
 	if host.IsFenceLocked(cfg.Cluster) {
-		r.addWarnings(kindByHand, &config.Error{
+		r.addWarnings(finding.ByHand, &config.Error{
 			File: r.File,
 			Text: fmt.Sprintf("keepalived holds %s on %s, although quorate is running on this host", vip, link),
 			Hint: "remove the VIP from keepalived's configuration, or " + initsys.Keepalived.Disable(),
 		})
 		return
 	}
-	r.warnf(kindKeepalived, "keepalived holds %s on %s, so do not start quorate on this host yet. "+
+	r.warnf(finding.Keepalived, "keepalived holds %s on %s, so do not start quorate on this host yet. "+
 		"This is expected during a migration: leave keepalived running until docs/migrate.md "+
 		"says to switch this host", vip, link)
 }
@@ -196,7 +198,7 @@ func (r *Result) checkFence(cfg *config.Config) {
 	}
 	r.FenceAttached = kind.String()
 	if err != nil && cfg.Role == fsm.Member {
-		r.warnf(kindFence, "fence: this node could not hold any VIP: %v", err)
+		r.warnf(finding.Fence, "fence: this node could not hold any VIP: %v", err)
 	}
 }
 
@@ -209,7 +211,7 @@ func (r *Result) checkOtherFences(cfg *config.Config) {
 	others, _ := fence.OtherFences(host.FenceTag(cfg.Cluster))
 	for _, a := range cfg.Document.Addrs() {
 		if slices.ContainsFunc(others, func(o fence.OtherFence) bool { return slices.Contains(o.Guarded, a) }) {
-			r.warnf(kindOtherFence, "%s", host.DuplicateVIPMessage(a))
+			r.warnf(finding.OtherFence, "%s", host.DuplicateVIPMessage(a))
 			// One warning is enough; after a cluster rename, every VIP would be reported as a
 			// duplicate.
 			return
@@ -226,7 +228,7 @@ func (r *Result) checkHostSettings(cfg *config.Config, links []config.Link) {
 		return config.VIPInterface(g, a, links)
 	})
 	for _, s := range diagnose.BlockingSettings(&doctor.Facts{Interfaces: collect.DescribeInterfaces(uses, nil)}) {
-		r.warnf(kind{id: s.ID}, "%s; %s", s.Description, s.Hint)
+		r.warnf(s.ID, "%s; %s", s.Description, s.Hint)
 	}
 }
 
@@ -245,8 +247,8 @@ func (r *Result) checkKeys(cfg *config.Config) {
 
 func (r *Result) addKeyError(path string, err error) {
 	if errors.Is(err, fs.ErrPermission) {
-		r.warnf(kindUnknown, "%s: not checked: %v; run quorate check as the daemon's user", path, err)
+		r.warnf(finding.Unknown, "%s: not checked: %v; run quorate check as the daemon's user", path, err)
 		return
 	}
-	r.addErrors(kindKeyFile, &config.Error{File: r.File, Path: path, Text: err.Error()})
+	r.addErrors(finding.KeyFile, &config.Error{File: r.File, Path: path, Text: err.Error()})
 }

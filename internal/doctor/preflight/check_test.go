@@ -15,7 +15,7 @@ import (
 
 // messages returns the text of each finding in r.
 func messages(r Result) []string {
-	return slicesx.Map(r.Findings, func(f Finding) string { return f.Detail.Error() })
+	return slicesx.Map(r.Findings, func(f Finding) string { return f.Message })
 }
 
 // TestAddressOfAnotherCluster checks the warning for a VIP, fe80::1, that is on the blocklist of

@@ -14,6 +14,8 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/util/humanize"
 )
 
@@ -49,7 +51,7 @@ func ExamineStopped(ctx context.Context, cfg *config.Config) doctor.Preflight {
 	}
 	for i, f := range file.Findings {
 		if f.IsError && !file.Starts {
-			file.Findings[i].kind.severity = doctor.Broken
+			file.Findings[i].Severity = finding.Broken
 		}
 	}
 	return summarize(mergeWithActive(file.Findings, cfg))
@@ -59,7 +61,8 @@ func ExamineStopped(ctx context.Context, cfg *config.Config) doctor.Preflight {
 // findings that a daemon sends, they show all that `quorate check` would.
 func DescribeInvalid(errs config.Errors) (out doctor.Preflight) {
 	for _, e := range errs {
-		out.Findings = append(out.Findings, toDoctorFinding(kindConfig.id, doctor.Broken, *e))
+		f := shortFinding(finding.Config, finding.Broken, *e)
+		out.Findings = append(out.Findings, diagnose.EncodePreflight(f))
 	}
 	return out
 }
@@ -72,7 +75,7 @@ func (r *Result) examineAgain() {
 	}
 	cfg, err := config.Load(r.File)
 	if err != nil {
-		r.addErrors(kindConfig, splitErrors(err)...)
+		r.addErrors(finding.Config, splitErrors(err)...)
 		return
 	}
 	r.checkSettings(cfg)
@@ -82,7 +85,7 @@ func (r *Result) examineAgain() {
 
 func (r *Result) warnIfIncomplete(err error) {
 	if err != nil {
-		r.warnf(kindUnknown, "not checked: %v", err)
+		r.warnf(finding.Unknown, "not checked: %v", err)
 	}
 }
 
@@ -90,7 +93,10 @@ func (r *Result) warnIfIncomplete(err error) {
 // the file. The groups in a node's file can be outdated or not applied yet, so a problem that only
 // they have is a note.
 func mergeWithActive(ofFile []Finding, active *config.Config) (all []Finding) {
-	type key struct{ id, path, value string }
+	type key struct {
+		id          finding.ID
+		path, value string
+	}
 	isActive := map[key]bool{}
 	for _, f := range examineActive(active) {
 		isActive[key{f.ID, f.Detail.Path, f.Detail.Value}] = true
@@ -101,8 +107,8 @@ func mergeWithActive(ofFile []Finding, active *config.Config) (all []Finding) {
 		if isActive[key{f.ID, f.Detail.Path, f.Detail.Value}] {
 			continue
 		}
-		if f.kind.ofGroups {
-			f.kind.severity = doctor.Note
+		if f.isAboutGroups() {
+			f.Severity = finding.Note
 		}
 		all = append(all, f)
 	}
@@ -120,7 +126,7 @@ func examineActive(cfg *config.Config) []Finding {
 	own := *cfg
 	own.Document = usedBy(cfg.Node, cfg.Document)
 	r.checkGroups(&own, config.WithoutVIPs(cfg.Document, links))
-	return slices.DeleteFunc(r.Findings, func(f Finding) bool { return !f.kind.ofGroups && f.kind != kindUnknown })
+	return slices.DeleteFunc(r.Findings, func(f Finding) bool { return !f.isAboutGroups() && f.ID != finding.Unknown })
 }
 
 // usedBy returns doc with only the groups that the node may hold, and their health checks and hooks.
@@ -141,35 +147,41 @@ func usedBy(node string, doc fsm.Document) fsm.Document {
 
 // summarize converts findings to the form in which they leave the host.
 func summarize(all []Finding) (out doctor.Preflight) {
+	type kind struct {
+		id       finding.ID
+		severity finding.Severity
+	}
 	total := map[kind]int{}
 	for _, f := range all {
-		total[f.kind]++
+		total[kind{f.ID, f.Severity}]++
 	}
 	seen := map[kind]int{}
 	for _, f := range all {
-		seen[f.kind]++
-		if seen[f.kind] > maxFindingsPerKind {
+		k := kind{f.ID, f.Severity}
+		seen[k]++
+		if seen[k] > maxFindingsPerKind {
 			continue
 		}
-		converted := toDoctorFinding(f.ID, f.kind.severity, withoutSecrets(f))
-		if f.ID == kindProgram.id && strings.HasPrefix(f.Detail.Path, "checks.") {
+		converted := shortFinding(f.ID, f.Severity, withoutSecrets(f))
+		if f.ID == finding.Program && strings.HasPrefix(f.Detail.Path, "checks.") {
 			converted.Code = doctor.CodeCheckProgram
 		}
-		if f.kind.ofGroups && f.kind.severity == doctor.Note {
+		if f.isAboutGroups() && f.Severity == finding.Note {
 			converted.Message += " (not in use on the node)"
 		}
-		if omitted := total[f.kind] - maxFindingsPerKind; omitted > 0 && seen[f.kind] == maxFindingsPerKind {
+		if omitted := total[k] - maxFindingsPerKind; omitted > 0 && seen[k] == maxFindingsPerKind {
 			converted.Message += fmt.Sprintf(" (and at least %s)", humanize.Count(omitted, "similar finding"))
 		}
-		out.Findings = append(out.Findings, converted)
+		out.Findings = append(out.Findings, diagnose.EncodePreflight(converted))
 	}
 	return out
 }
 
-func toDoctorFinding(id string, severity doctor.Severity, e config.Error) doctor.Finding {
+// shortFinding returns a finding whose message and advice are those of e, limited in size.
+func shortFinding(id finding.ID, severity finding.Severity, e config.Error) diagnose.Finding {
 	advice := e.Hint
 	e.Hint = ""
-	return doctor.Finding{ID: id, Severity: severity, Message: truncate(e.Error()), Advice: truncate(advice)}
+	return diagnose.Finding{ID: id, Severity: severity, Message: truncate(e.Error()), Advice: truncate(advice)}
 }
 
 func truncate(text string) string {
@@ -191,12 +203,12 @@ var (
 func withoutSecrets(f Finding) config.Error {
 	e := *f.Detail
 	switch f.ID {
-	case kindConfigWarning.id:
+	case finding.ConfigWarning:
 		if nearSecret.MatchString(e.Path) {
 			e.Value = ""
 			e.Hint = ""
 		}
-	case kindConfig.id:
+	case finding.Config:
 		isReadError := e.File == ""
 		if !isReadError && (nearSecret.MatchString(e.Path) || !plainPath.MatchString(e.Path)) {
 			return config.Error{File: e.File, Line: e.Line, Column: e.Column, Text: "the file has an error"}

@@ -71,7 +71,7 @@ func TestDoctorKnowsWhatCheckKnows(t *testing.T) {
 			found, r := examineEdited(t, tc.active, tc.file)
 			var lines []string
 			for _, f := range found {
-				lines = append(lines, f.Severity.String()+" "+f.ID)
+				lines = append(lines, f.Severity.String()+" "+string(f.ID))
 			}
 			if got := strings.Join(lines, ", "); got != tc.want {
 				t.Errorf("ExamineRunning() = %q, want %q: %+v", got, tc.want, found)
@@ -80,7 +80,7 @@ func TestDoctorKnowsWhatCheckKnows(t *testing.T) {
 				if !slices.ContainsFunc(found, func(d doctor.Finding) bool { return d.ID == f.ID }) {
 					t.Errorf("ExamineRunning() = %q, want %s, which Check() reports", lines, f.ID)
 				}
-				if !strings.Contains(manual, "\n## "+f.ID+"\n") {
+				if !strings.Contains(manual, "\n## "+string(f.ID)+"\n") {
 					t.Errorf("Check() reports the id %q, want one that docs/findings.md lists", f.ID)
 				}
 			}
@@ -101,7 +101,7 @@ func TestDoctorQuotesNoSecret(t *testing.T) {
 		webGroup("") + "bgp: {password: *hunter2}",
 	} {
 		found, _ := examineEdited(t, webGroup(""), edited)
-		if got := fmt.Sprint(found); strings.Contains(got, "hunter2") || !strings.HasPrefix(found[0].ID, "config") {
+		if got := fmt.Sprint(found); strings.Contains(got, "hunter2") || !strings.HasPrefix(string(found[0].ID), "config") {
 			t.Errorf("the findings for %q = %s, want one about the file, without the secret", edited, got)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/config/drift"
+	"github.com/quorate/quorate/internal/finding"
 )
 
 // CompareWithCluster adds a warning if the file has vips, checks or hooks that a restart would not
@@ -18,7 +19,7 @@ func (r *Result) CompareWithCluster(fetchState func(socket string) (*fsm.State, 
 	st, err := fetchState(cfg.Socket)
 	if err != nil || st.Name != cfg.Cluster {
 		if !baseline.IsZero() && !baseline.Matches(cfg.Document) {
-			r.warnf(kindNotApplied, "vips, checks or hooks have changed since the file last agreed with the "+
+			r.warnf(finding.NotApplied, "vips, checks or hooks have changed since the file last agreed with the "+
 				"cluster, and may not be active. When the daemon is running, %s",
 				drift.Advice(r.File, cfg.Document, baseline.Document))
 		}
@@ -26,7 +27,8 @@ func (r *Result) CompareWithCluster(fetchState func(socket string) (*fsm.State, 
 	}
 	switch edited, _ := drift.Compare(cfg.Document, st, baseline); {
 	case edited:
-		r.warnf(kindNotApplied, "vips, checks or hooks differ from the cluster configuration and are not active: %s",
+		r.warnf(finding.NotApplied,
+			"vips, checks or hooks differ from the cluster configuration and are not active: %s",
 			drift.Advice(r.File, cfg.Document, st.Document))
 	case !drift.Equal(cfg.Document, st.Document):
 		r.Notes = append(r.Notes, "the cluster uses vips, checks and hooks that were applied from another file; "+

@@ -5,55 +5,55 @@ import (
 	"fmt"
 
 	"github.com/quorate/quorate/internal/config"
-	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/finding"
 )
 
-// A Finding is an error or a warning with the id under which `quorate doctor` reports it too.
+// A Finding is a finding about the configuration file, with its position in that file.
 type Finding struct {
-	ID string
-	// IsError means that the finding makes `quorate check` fail.
+	diagnose.Finding
+	// IsError means that the finding makes `quorate check` fail. That is independent of the severity:
+	// an error in the file does not affect a running daemon, whereas a missing hook does.
 	IsError bool
-	Detail  *config.Error // the text, with its position in the file
-
-	kind kind
+	Detail  *config.Error // the parts of the message
 }
 
-// A kind is a class of findings.
-type kind struct {
-	id       string          // in the catalog of package diagnose
-	severity doctor.Severity // the effect on a failover
-	// ofGroups is true if the finding matters only while the cluster uses the group, health check or
-	// hook concerned.
-	ofGroups bool
+func newFinding(id finding.ID, e *config.Error) Finding {
+	return Finding{Finding: diagnose.Finding{ID: id, Severity: severityOf(id), Message: e.Error()}, Detail: e}
 }
 
-var (
-	kindConfig        = kind{id: "config", severity: doctor.Warning}
-	kindConfigWarning = kind{id: "config-warning", severity: doctor.Note}
-	kindAddressGone   = kind{id: "address-gone", severity: doctor.Warning}
-	kindByHand        = kind{id: "by-hand", severity: doctor.Warning}
-	kindFence         = kind{id: "fence", severity: doctor.Warning}
-	kindKeepalived    = kind{id: "keepalived", severity: doctor.Note}
-	kindKeyFile       = kind{id: "key-file", severity: doctor.Warning}
-	kindNotApplied    = kind{id: "not-applied", severity: doctor.Warning}
-	kindSecondNetwork = kind{id: "second-network", severity: doctor.Warning}
-	kindUnknown       = kind{id: "unknown", severity: doctor.Note}
-	kindWitness       = kind{id: "witness", severity: doctor.Warning}
-	kindHostMismatch  = kind{id: "host-mismatch", severity: doctor.Broken, ofGroups: true}
-	kindOtherFence    = kind{id: "other-fence", severity: doctor.Broken, ofGroups: true}
-	kindProgram       = kind{id: "program", severity: doctor.Broken, ofGroups: true}
-	kindScript        = kind{id: "script", severity: doctor.Warning, ofGroups: true}
-)
+// severityOf returns the effect that a finding has on a failover while the daemon is running.
+func severityOf(id finding.ID) finding.Severity {
+	switch id {
+	case finding.ConfigWarning, finding.Keepalived, finding.Unknown:
+		return finding.Note
+	case finding.HostMismatch, finding.OtherFence, finding.Program:
+		return finding.Broken
+	}
+	return finding.Warning
+}
 
-func (r *Result) addErrors(k kind, all ...*config.Error) {
+// isAboutGroups reports whether f matters only while the cluster uses the group, health check or hook
+// concerned.
+func (f Finding) isAboutGroups() bool {
+	switch f.ID {
+	case finding.HostMismatch, finding.OtherFence, finding.Program, finding.Script:
+		return true
+	}
+	return false
+}
+
+func (r *Result) addErrors(id finding.ID, all ...*config.Error) {
 	for _, e := range all {
-		r.Findings = append(r.Findings, Finding{ID: k.id, IsError: true, Detail: e, kind: k})
+		f := newFinding(id, e)
+		f.IsError = true
+		r.Findings = append(r.Findings, f)
 	}
 }
 
-func (r *Result) addWarnings(k kind, all ...*config.Error) {
+func (r *Result) addWarnings(id finding.ID, all ...*config.Error) {
 	for _, e := range all {
-		r.Findings = append(r.Findings, Finding{ID: k.id, Detail: e, kind: k})
+		r.Findings = append(r.Findings, newFinding(id, e))
 	}
 }
 
@@ -67,14 +67,14 @@ func (r *Result) errorCount() (n int) {
 }
 
 // warnf adds a warning that applies to the file as a whole.
-func (r *Result) warnf(k kind, format string, args ...any) {
-	r.addWarnings(k, &config.Error{File: r.File, Text: fmt.Sprintf(format, args...)})
+func (r *Result) warnf(id finding.ID, format string, args ...any) {
+	r.addWarnings(id, &config.Error{File: r.File, Text: fmt.Sprintf(format, args...)})
 }
 
 // warnProblems adds a warning for each problem, with its position in the file.
-func (r *Result) warnProblems(k kind, cfg *config.Config, problems ...config.Problem) {
+func (r *Result) warnProblems(id finding.ID, cfg *config.Config, problems ...config.Problem) {
 	for _, p := range problems {
-		r.addWarnings(k, cfg.ErrorFor(p))
+		r.addWarnings(id, cfg.ErrorFor(p))
 	}
 }
 

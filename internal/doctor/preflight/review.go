@@ -4,6 +4,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/config/installed"
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/vipctl/fence"
 )
 
@@ -12,9 +13,9 @@ import (
 func (r *Result) checkPrograms(cfg *config.Config) {
 	if cfg.Role == fsm.Member {
 		review := installed.ReviewOnHost(cfg.Document)
-		r.warnProblems(kindProgram, cfg, review.Unusable...)
-		r.warnProblems(kindUnknown, cfg, review.Unverified...)
-		r.warnProblems(kindScript, cfg, review.Suspect...)
+		r.warnProblems(finding.Program, cfg, review.Unusable...)
+		r.warnProblems(finding.Unknown, cfg, review.Unverified...)
+		r.warnProblems(finding.Script, cfg, review.Suspect...)
 	}
 }
 
@@ -25,6 +26,6 @@ func (r *Result) checkContainer(cfg *config.Config) {
 		return
 	}
 	if err := fence.CheckUserNamespace(); err != nil {
-		r.addErrors(kindFence, cfg.ErrorFor(config.Problem{Path: "fence", Text: err.Error()}))
+		r.addErrors(finding.Fence, cfg.ErrorFor(config.Problem{Path: "fence", Text: err.Error()}))
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/quorate/quorate/election/peerlink"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/witness"
 )
@@ -50,7 +51,7 @@ func (r *Result) recordWitnessLatency(cfg *config.Config, rtt time.Duration) {
 	w.OneWayMS = election.Millis(oneWay)
 	w.MinLeaseMS = math.Ceil(election.Millis(oneWay*doctor.MinOneWayTripsPerLease)*10) / 10
 	if w.MinLeaseMS > election.Millis(cfg.Lease) {
-		r.warnProblems(kindWitness, cfg, config.Problem{
+		r.warnProblems(finding.Witness, cfg, config.Problem{
 			Path:  "lease",
 			Value: cfg.Lease.String(),
 			Text: fmt.Sprintf("is too short for the witness: the one-way latency is %s, "+

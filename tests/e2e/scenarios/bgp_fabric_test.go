@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/tests/e2e/lab"
 	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
@@ -164,9 +165,9 @@ func TestFabricDoctor(t *testing.T) {
 		var r doctor.Report
 		must.Do(t, json.Unmarshal([]byte(text), &r))
 		for _, x := range r.Findings {
-			if x.Severity > doctor.OK && slices.Contains([]string{"route", "path", "hold-time"}, x.ID) {
+			if x.Severity > finding.OK && slices.Contains([]finding.ID{"route", "path", "hold-time"}, x.ID) {
 				t.Logf("%s: %s", x.Node, x.Message)
-				out = append(out, x.ID+" "+x.Node)
+				out = append(out, string(x.ID)+" "+x.Node)
 			}
 		}
 		slices.Sort(out)

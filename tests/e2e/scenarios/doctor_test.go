@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/tests/e2e/lab"
 	"github.com/quorate/quorate/tests/testutil/eventually"
@@ -63,7 +64,7 @@ func (c *doctorFixture) examine(t *testing.T, args ...string) doctor.Report {
 // seriousFindings describes the findings that are more severe than a note.
 func seriousFindings(r doctor.Report) (out []string) {
 	for _, f := range r.Findings {
-		if f.Severity > doctor.Note {
+		if f.Severity > finding.Note {
 			out = append(out, fmt.Sprintf("%s %s %s>%s: %s", f.Severity, f.ID, f.Node, f.To, f.Message))
 		}
 	}
@@ -86,9 +87,9 @@ func sysctl(h *lab.Host, version, name, value string) (undo func() error, err er
 // A doctorCase is a fault that the doctor must find.
 type doctorCase struct {
 	name       string
-	id         string                        // of the expected finding
+	id         finding.ID                    // of the expected finding
 	nodes      func(*doctorFixture) []string // that the findings must name, as "from>to" or "node>"; nil for any
-	alsoBroken []string                      // IDs of other findings that may be broken too
+	alsoBroken []finding.ID                  // IDs of other findings that may be broken too
 	inject     func(*doctorFixture) (undo func() error, err error)
 }
 
@@ -207,7 +208,7 @@ var doctorCases = []doctorCase{
 		name:       "a node stopped",
 		id:         "node-silent",
 		nodes:      onlyOther,
-		alsoBroken: []string{"tcp"},
+		alsoBroken: []finding.ID{"tcp"},
 		inject: func(c *doctorFixture) (func() error, error) {
 			return c.other.Process().Thaw, c.other.Process().Freeze()
 		},
@@ -217,7 +218,7 @@ var doctorCases = []doctorCase{
 		name:       "a disk that hangs",
 		id:         "disk",
 		nodes:      onlyOther,
-		alsoBroken: []string{"rtt"},
+		alsoBroken: []finding.ID{"rtt"},
 		inject: func(c *doctorFixture) (func() error, error) {
 			if c.other.Disk == nil {
 				return nil, lab.ErrNoDisks
@@ -330,7 +331,7 @@ func doctorCluster(t *testing.T) *lab.Cluster {
 
 // mayBeDueToLoad reports whether a busy machine alone can explain a finding.
 func mayBeDueToLoad(f doctor.Finding) bool {
-	return f.Severity <= doctor.Note || f.ID == "rtt" || f.ID == "disk"
+	return f.Severity <= finding.Note || f.ID == "rtt" || f.ID == "disk"
 }
 
 // checkFindsNothing checks that the doctor inspects every node and finds no problem.
@@ -350,7 +351,7 @@ func (c *doctorFixture) checkFindsNothing(t *testing.T, retry eventually.RetryFu
 			retry("the doctor could not run a check on %s, want all checks to run: %s", f.Node, f.Message)
 		}
 	}
-	isLocked := func(f doctor.Finding) bool { return f.ID == "memory-lock" && f.Severity == doctor.OK }
+	isLocked := func(f doctor.Finding) bool { return f.ID == "memory-lock" && f.Severity == finding.OK }
 	if !slices.ContainsFunc(r.Findings, isLocked) {
 		retry("the doctor's report has no memory-lock finding with severity OK, want one")
 	}
@@ -382,10 +383,10 @@ func (c *doctorFixture) checkFinds(t *testing.T, retry eventually.RetryFunc, tt 
 	var named []string
 	for _, f := range r.Findings {
 		switch {
-		case f.ID == tt.id && f.Severity == doctor.Broken:
+		case f.ID == tt.id && f.Severity == finding.Broken:
 			named = append(named, f.Node+">"+f.To)
 			t.Logf("%v: %s → %s: %s", lab.Now().Sub(begun).Round(10*time.Millisecond), f.Node, f.To, f.Message)
-		case f.Severity == doctor.Broken && !slices.Contains(tt.alsoBroken, f.ID) && !mayBeDueToLoad(f):
+		case f.Severity == finding.Broken && !slices.Contains(tt.alsoBroken, f.ID) && !mayBeDueToLoad(f):
 			retry("the doctor also reports %s for %s>%s as broken, want only %s: %s",
 				f.ID, f.Node, f.To, tt.id, f.Message)
 		}

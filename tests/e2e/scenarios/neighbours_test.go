@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/tests/e2e/lab"
 	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
@@ -101,7 +102,7 @@ func TestEdgeNeighbours(t *testing.T) {
 	waitUntil(t, "every node reports the conflict", eventually.Slack, func() bool {
 		claim()
 		return !slices.ContainsFunc(c.Nodes, func(n *lab.Node) bool {
-			return diagnose.WorstGrade(diagnose.Findings(fullStatus(t, n))) != diagnose.Unsafe
+			return diagnose.Verdict(diagnose.Findings(fullStatus(t, n))) != finding.Unsafe
 		})
 	})
 	for _, n := range c.Nodes {

@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/tests/e2e/lab"
 	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
@@ -314,7 +315,7 @@ func (s sabotage) checkSilent(t *testing.T, c *lab.Cluster, n *lab.Node, since l
 func statusWarnings(t *testing.T, n *lab.Node) (all []string) {
 	t.Helper()
 	for _, f := range diagnose.Findings(fullStatus(t, n)) {
-		if f.Grade > diagnose.Healthy {
+		if f.Severity > finding.OK {
 			all = append(all, f.Message)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorate/quorate/internal/doctor"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/tests/e2e/lab"
 	"github.com/quorate/quorate/tests/testutil/eventually"
@@ -55,7 +56,7 @@ func watchStatus(t *testing.T, c *lab.Cluster) (stop func() []statusSample) {
 // on whether another node may be stopped agree with each other.
 func checkConsistent(t *testing.T, s nodestatus.Status) {
 	found := diagnose.Findings(s)
-	worst := diagnose.WorstGrade(found)
+	worst := diagnose.Verdict(found)
 	report := diagnose.Examine(doctor.ProbeResult{Node: s.Node, Daemon: true, Status: &s})
 	for _, f := range found {
 		// No fault in the lab drops an owner's replies while passing its other frames.
@@ -63,20 +64,20 @@ func checkConsistent(t *testing.T, s nodestatus.Status) {
 			t.Errorf("the status of %s has the finding unanswered (%q), want it never to occur in the lab",
 				s.Node, f.Message)
 		}
-		isSameProblem := func(r doctor.Finding) bool { return r.ID == f.ID && r.Severity >= doctor.Warning }
+		isSameProblem := func(r doctor.Finding) bool { return r.ID == f.ID && r.Severity >= finding.Warning }
 		if !slices.ContainsFunc(report.Findings, isSameProblem) {
 			t.Errorf("the status of %s has the finding %s (%q), want the doctor to warn about it too; it reports %+v",
 				s.Node, f.ID, f.Message, report.Findings)
 		}
 	}
-	if broken := report.Broken > 0; worst >= diagnose.Outage && !broken || worst == diagnose.Healthy && broken {
+	if broken := report.Broken > 0; worst >= finding.Outage && !broken || worst == finding.OK && broken {
 		t.Errorf("the status of %s is %s and the doctor has %d broken findings, want some in an outage and none if healthy",
 			s.Node, worst, report.Broken)
 		return
 	}
 	voters, _ := s.VoterCounts()
 	tolerated := diagnose.FaultTolerance(s.Members)
-	looksHealthy := worst == diagnose.Healthy && !slices.ContainsFunc(s.Members, isLagging)
+	looksHealthy := worst == finding.OK && !slices.ContainsFunc(s.Members, isLagging)
 	if voters > 2 && tolerated < 1 && (diagnose.WaitReason(s) == "" || looksHealthy) {
 		t.Errorf("the status of %s is %s with the wait reason %q, want a warning and a reason as it tolerates %d failures",
 			s.Node, worst, diagnose.WaitReason(s), tolerated)
@@ -95,7 +96,7 @@ func checkNoFalseOK(t *testing.T, c *lab.Cluster, seen []statusSample, from, to 
 	for _, lost := range lostRequests(c.Client.Trace(), from, to) {
 		for _, sample := range seen {
 			inOutage := sample.from > lost.From.Add(late) && sample.to.Add(time.Second) < lost.To
-			if sample.Grade == diagnose.Healthy && inOutage {
+			if sample.Verdict == finding.OK && inOutage {
 				t.Errorf("the status of %s was %q %v into an outage that lasted another %v, want it not to be OK",
 					sample.node, sample.Message, sample.from.Sub(lost.From), lost.To.Sub(sample.from))
 				return
@@ -152,17 +153,17 @@ func TestVoterWithoutTCP(t *testing.T) {
 		s := fullStatus(t, owner)
 		return diagnose.Summarize(s, diagnose.Findings(s))
 	}
-	waitUntil(t, "the status is OK", eventually.Slack, func() bool { return summary().Grade == diagnose.Healthy })
+	waitUntil(t, "the status is OK", eventually.Slack, func() bool { return summary().Verdict == finding.OK })
 	cut := c.OtherNode(owner)
 	loadNFTables(t, cut.Host,
 		"table inet firewall { chain in { type filter hook input priority 0; meta l4proto tcp drop; }; }")
 	waitUntil(t, "the status warns that "+cut.Name+" cannot connect over TCP", eventually.Slack, func() bool {
 		s := summary()
-		return s.Grade == diagnose.Warning && strings.Contains(s.Message, "cannot connect over TCP") &&
+		return s.Verdict == finding.Warning && strings.Contains(s.Message, "cannot connect over TCP") &&
 			strings.Contains(s.Message, cut.Name) && strings.Contains(s.Basis, "no fault tolerance")
 	})
 	loadNFTables(t, cut.Host, "delete table inet firewall")
-	waitUntil(t, "the status is OK again", eventually.Slack, func() bool { return summary().Grade == diagnose.Healthy })
+	waitUntil(t, "the status is OK again", eventually.Slack, func() bool { return summary().Verdict == finding.OK })
 }
 
 // reachableStatuses returns the status of each node that has a quorum and is reachable from another
@@ -193,17 +194,17 @@ func reachableStatuses(ctx context.Context, c *lab.Cluster, suspect *lab.Node) (
 func awaitSameVerdict(ctx context.Context, inj *lab.Injection) error {
 	for deadline := lab.Now().Add(eventually.Slack); ; {
 		var headlines []string
-		grades := map[diagnose.Grade]bool{}
+		verdicts := map[finding.Severity]bool{}
 		for _, s := range reachableStatuses(ctx, inj.Cluster, inj.Node) {
 			summary := diagnose.Summarize(s, diagnose.Findings(s))
-			grades[summary.Grade] = true
-			headlines = append(headlines, fmt.Sprintf("%s: %s: %s", s.Node, summary.Grade, summary.Message))
+			verdicts[summary.Verdict] = true
+			headlines = append(headlines, fmt.Sprintf("%s: %s: %s", s.Node, summary.Verdict, summary.Message))
 		}
-		if len(grades) <= 1 {
+		if len(verdicts) <= 1 {
 			return nil
 		}
 		if lab.Now() > deadline {
-			return fmt.Errorf("the reachable nodes report different status grades during the fault, want the same:\n%s",
+			return fmt.Errorf("the reachable nodes report different status verdicts during the fault, want the same:\n%s",
 				strings.Join(headlines, "\n"))
 		}
 		if err := lab.Sleep(ctx, 100*time.Millisecond); err != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/cli/timing"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/paths/addressfile"
 	"github.com/quorate/quorate/internal/paths/pathstate"
 	"github.com/quorate/quorate/internal/util/slicesx"
@@ -184,7 +185,7 @@ func TestRollingChangeOfSecondNetwork(t *testing.T) {
 		late.lacksSecondAddr.Store(true)
 		roll(true)
 		for _, h := range c.hosts {
-			h.wantVerdict(diagnose.Warning)
+			h.wantVerdict(finding.Warning)
 		}
 		// A restarted peer queries the saved address until gossip corrects it.
 		if got := c.net.datagramsTo(lateAddr) - sent; got > 20 {

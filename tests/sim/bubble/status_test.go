@@ -9,12 +9,13 @@ import (
 
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/finding"
 )
 
-// wantVerdict fails unless the host's status has the given grade.
-func (h *host) wantVerdict(want diagnose.Grade) {
+// wantVerdict fails unless the host's status has the given verdict.
+func (h *host) wantVerdict(want finding.Severity) {
 	h.c.t.Helper()
-	if found := diagnose.Findings(h.status()); diagnose.WorstGrade(found) != want {
+	if found := diagnose.Findings(h.status()); diagnose.Verdict(found) != want {
 		h.c.fail("%s reports %+v, want the verdict %s", h.name(), found, want)
 	}
 }
@@ -32,8 +33,8 @@ func TestVerdictOfPartitionedHosts(t *testing.T) {
 			if c.checker.holder(vips[0]) == nil {
 				c.fail("the VIP is down during the partition, want it served")
 			}
-			owner.wantVerdict(diagnose.Warning)
-			standby.wantVerdict(diagnose.Warning)
+			owner.wantVerdict(finding.Warning)
+			standby.wantVerdict(finding.Warning)
 		}
 		partitionOwnerFrom := func(other netip.AddrPort, blocked bool) {
 			c.net.setBlocked(owner.addr.Addr(), other.Addr(), blocked)
@@ -45,7 +46,7 @@ func TestVerdictOfPartitionedHosts(t *testing.T) {
 		// The owner loses the witness too, and regains it after the standby has taken over.
 		partitionOwnerFrom(w.at, true)
 		c.run(10 * time.Second)
-		owner.wantVerdict(diagnose.Outage)
+		owner.wantVerdict(finding.Outage)
 		partitionOwnerFrom(w.at, false)
 		wantWarnings()
 	})
@@ -62,7 +63,7 @@ func TestVerdictOfSingleHostWithWitness(t *testing.T) {
 		if voters, _ := s.VoterCounts(); voters != 2 {
 			c.fail("the status shows %d voters, want 2: the host and the witness", voters)
 		}
-		c.hosts[0].wantVerdict(diagnose.Healthy)
+		c.hosts[0].wantVerdict(finding.OK)
 		c.killAll()
 	})
 }
@@ -84,7 +85,7 @@ vips: {web: {addresses: [10.0.0.200/24], checks: [svc]}}
 		}
 		c.run(observationPeriod)
 		for _, h := range c.hosts {
-			h.wantVerdict(diagnose.Warning)
+			h.wantVerdict(finding.Warning)
 			s := h.status()
 			if f := diagnose.Findings(s)[0]; f.Code != "owner-failing" || f.Node != s.VIPs[0].Owner {
 				c.fail("the first finding on %s is %+v, want owner-failing on %s", h.name(), f, s.VIPs[0].Owner)
@@ -111,7 +112,7 @@ func TestBlockedUDPIsNamed(t *testing.T) {
 		}
 		c.net.healAll()
 		c.run(time.Minute)
-		h.wantVerdict(diagnose.Healthy)
+		h.wantVerdict(finding.OK)
 
 		c.net.blockUDP(h.addr.Addr())
 		c.await("a finding about UDP", 10*time.Second, func() bool { return strings.Contains(h.findingsText(), evidence) })

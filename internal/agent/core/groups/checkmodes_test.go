@@ -9,6 +9,7 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/tests/testutil/coretest"
 )
 
@@ -17,7 +18,7 @@ func reportedReason(s *coretest.SingleNode) election.Unfit {
 	return s.Core.Controller.LastReport(s.Self.ID, "web").Unfit
 }
 
-func hasFinding(s *coretest.SingleNode, id string) bool {
+func hasFinding(s *coretest.SingleNode, id finding.ID) bool {
 	return slices.ContainsFunc(diagnose.Findings(s.Core.Status(s.Now)),
 		func(f diagnose.Finding) bool { return f.ID == id })
 }

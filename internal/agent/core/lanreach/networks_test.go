@@ -9,6 +9,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/paths/pathstate"
 	"github.com/quorate/quorate/tests/testutil/coretest"
 	"github.com/quorate/quorate/vipctl/hello"
@@ -108,7 +109,7 @@ func TestWithoutMajority(t *testing.T) {
 				t.Errorf("VIP held = %t, want %t", got, want)
 			}
 			found := diagnose.Findings(c.Core.Status(c.Now))
-			if got := diagnose.WorstGrade(found) == diagnose.Outage; got != tt.wantOutage {
+			if got := diagnose.Verdict(found) == finding.Outage; got != tt.wantOutage {
 				t.Errorf("verdict is an outage = %t, want %t; findings: %+v", got, tt.wantOutage, found)
 			}
 		})
@@ -125,7 +126,7 @@ func TestOwnerWithoutLANIsAnOutage(t *testing.T) {
 	}
 	c.Run(time.Second)
 	found := diagnose.Findings(c.Core.Status(c.Now))
-	isOutage := func(f diagnose.Finding) bool { return f.ID == "no-lan" && f.Grade == diagnose.Outage }
+	isOutage := func(f diagnose.Finding) bool { return f.ID == "no-lan" && f.Severity == finding.Outage }
 	if !slices.ContainsFunc(found, isOutage) {
 		t.Errorf("findings = %+v, want the outage no-lan", found)
 	}

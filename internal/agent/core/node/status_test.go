@@ -7,6 +7,7 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/tests/testutil/coretest"
 )
 
@@ -47,7 +48,7 @@ func TestNewGroup(t *testing.T) {
 		t.Errorf("status of a group that has had no owner for 2s = %+v, want New", v)
 	}
 	s.Advance(2 * time.Second)
-	if found := diagnose.Findings(s.Core.Status(s.Now)); s.VIP().New || diagnose.WorstGrade(found) != diagnose.Outage {
+	if found := diagnose.Findings(s.Core.Status(s.Now)); s.VIP().New || diagnose.Verdict(found) != finding.Outage {
 		t.Errorf("a group that has had no owner for 4s has New = %t and the findings %v, want false and an outage",
 			s.VIP().New, found)
 	}
