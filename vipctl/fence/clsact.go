@@ -51,11 +51,15 @@ func (clsact) parentHandle(dir direction) uint32 {
 	return netlink.HANDLE_MIN_EGRESS
 }
 
-func (c clsact) listPrograms(d device, dir direction) ([]attachedProgram, error) {
+func (c clsact) listFilters(d device, dir direction) ([]netlink.Filter, error) {
 	dev := &netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: d.index}}
-	all, err := rtnetlink.Dump("the filters at "+dir.String(), func() ([]netlink.Filter, error) {
+	return rtnetlink.Dump("the filters at "+dir.String(), func() ([]netlink.Filter, error) {
 		return netlink.FilterList(dev, c.parentHandle(dir))
 	})
+}
+
+func (c clsact) listPrograms(d device, dir direction) ([]attachedProgram, error) {
+	all, err := c.listFilters(d, dir)
 	if isNoClsactErr(err) {
 		return nil, nil
 	}
@@ -145,11 +149,10 @@ func (c clsact) detach(d device, dir direction, a attachedProgram) error {
 
 // cleanup removes the clsact qdisc if no filter of any kind is left on it.
 func (c clsact) cleanup(d device) error {
-	dev := &netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: d.index}}
 	for _, dir := range directions {
-		all, err := netlink.FilterList(dev, c.parentHandle(dir))
+		all, err := c.listFilters(d, dir)
 		if err != nil && !errors.Is(err, unix.EINVAL) && !errors.Is(err, unix.ENOENT) {
-			return fmt.Errorf("list the filters at %s: %w", dir, err)
+			return err
 		}
 		if len(all) > 0 {
 			return nil

@@ -2,8 +2,8 @@ package fence
 
 import (
 	"errors"
-	"fmt"
 
+	"github.com/quorate/quorate/vipctl/rtnetlink"
 	"github.com/vishvananda/netlink"
 )
 
@@ -33,9 +33,11 @@ func (f *Fence) checkIngressQdiscs() error {
 	if err != nil {
 		return err
 	}
-	all, err := netlink.QdiscList(nil)
+	all, err := rtnetlink.Dump("queueing disciplines", func() ([]netlink.Qdisc, error) {
+		return netlink.QdiscList(nil)
+	})
 	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
-		return fmt.Errorf("list queueing disciplines: %w", err)
+		return err
 	}
 	hasIngress := map[int]bool{}
 	for _, q := range all {

@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/internal/util/checksum"
+	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
 const (
@@ -116,9 +117,11 @@ func lookupNeighbor(neighbor netip.Addr) (link int, mac net.HardwareAddr, err er
 		if r.Type != unix.RTN_UNICAST {
 			continue // skip a local route: an echo to this host itself would always come back
 		}
-		known, err := netlink.NeighList(r.LinkIndex, netlink.FAMILY_ALL)
+		known, err := rtnetlink.Dump("neighbours", func() ([]netlink.Neigh, error) {
+			return netlink.NeighList(r.LinkIndex, netlink.FAMILY_ALL)
+		})
 		if err != nil {
-			return 0, nil, fmt.Errorf("list neighbours: %w", err)
+			return 0, nil, err
 		}
 		for _, k := range known {
 			if k.IP.Equal(neighbor.AsSlice()) && len(k.HardwareAddr) > 0 {

@@ -17,6 +17,7 @@ import (
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/vipctl"
 	"github.com/quorate/quorate/vipctl/kernel"
+	"github.com/quorate/quorate/vipctl/rtnetlink"
 	"github.com/quorate/quorate/vipctl/traffic"
 )
 
@@ -114,7 +115,7 @@ func offSubnetVIPs(u InterfaceUse, l netlink.Link) (out []string) {
 	if len(u.Slash32) == 0 {
 		return nil
 	}
-	networks, err := netlink.AddrList(l, netlink.FAMILY_V4)
+	networks, err := listAddrs(l, netlink.FAMILY_V4)
 	if err != nil {
 		return nil // the host's subnets are unknown, so report nothing
 	}
@@ -134,8 +135,10 @@ func offSubnetVIPs(u InterfaceUse, l netlink.Link) (out []string) {
 // interface. It uses route lookups, so nothing is sent. If the node does not hold a VIP, it looks
 // up the broadcast address instead, to which the kernel applies the same source validation.
 func rpFilteredVIPs(u InterfaceUse, l netlink.Link, offSubnet []string) (out []string) {
-	all, err := netlink.AddrList(nil, netlink.FAMILY_V4)
-	routes, rerr := netlink.RouteList(l, netlink.FAMILY_V4)
+	all, err := listAddrs(nil, netlink.FAMILY_V4)
+	routes, rerr := rtnetlink.Dump("routes", func() ([]netlink.Route, error) {
+		return netlink.RouteList(l, netlink.FAMILY_V4)
+	})
 	if err != nil || rerr != nil {
 		return nil // the addresses or routes are unknown, so report nothing
 	}

@@ -83,7 +83,7 @@ func isSubnetInUse(addr netip.Addr, family int) (bool, error) {
 		bits = 20
 	}
 	network := netip.PrefixFrom(addr, bits).Masked()
-	list, err := netlink.AddrList(nil, family)
+	list, err := listAddrs(nil, family)
 	return slices.ContainsFunc(list, func(own netlink.Addr) bool {
 		return network.Contains(rtnetlink.PrefixOf(own.IPNet).Addr())
 	}), err
@@ -93,7 +93,9 @@ func isSubnetInUse(addr netip.Addr, family int) (bool, error) {
 // neighbour entries that were created for the test, and then removes those entries.
 func (p *interfaceProbe) collectTestNeighbors(neighbors []testNeighbor) {
 	for _, n := range neighbors {
-		list, err := netlink.NeighList(p.iface.Index, n.family)
+		list, err := rtnetlink.Dump("neighbours", func() ([]netlink.Neigh, error) {
+			return netlink.NeighList(p.iface.Index, n.family)
+		})
 		found := false
 		for _, entry := range list {
 			if entry.IP.Equal(n.addr.AsSlice()) {

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/quorate/quorate/vipctl/rtnetlink"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 )
@@ -60,11 +61,13 @@ func misroutedVIPs(u InterfaceUse, l netlink.Link) (vips []string, where string)
 func isEthernet(l netlink.Link) bool { return l.Attrs().EncapType == "ether" }
 
 func newReturnPathFinder(l netlink.Link) (*returnPathFinder, error) {
-	addrs, err := netlink.AddrList(nil, netlink.FAMILY_ALL)
+	addrs, err := listAddrs(nil, netlink.FAMILY_ALL)
 	if err != nil {
 		return nil, err
 	}
-	rules, err := netlink.RuleList(netlink.FAMILY_ALL)
+	rules, err := rtnetlink.Dump("rules", func() ([]netlink.Rule, error) {
+		return netlink.RuleList(netlink.FAMILY_ALL)
+	})
 	if err != nil && !errors.Is(err, unix.EOPNOTSUPP) { // a kernel without policy routing has no rules
 		return nil, err
 	}

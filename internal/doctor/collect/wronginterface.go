@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
 // A subnetMap finds VIPs that are configured on one interface but belong to the LAN of another.
@@ -24,8 +25,8 @@ type subnetMap struct {
 
 // readSubnetMap reads the host's interfaces and addresses. If that fails, the map finds nothing.
 func readSubnetMap(uses []InterfaceUse) subnetMap {
-	links, linkErr := netlink.LinkList()
-	addrs, addrErr := netlink.AddrList(nil, netlink.FAMILY_ALL)
+	links, linkErr := rtnetlink.Dump("interfaces", netlink.LinkList)
+	addrs, addrErr := listAddrs(nil, netlink.FAMILY_ALL)
 	if linkErr != nil || addrErr != nil {
 		return subnetMap{}
 	}

@@ -27,9 +27,7 @@ func addHostRoutes(links []config.Link, names map[int]string, doc fsm.Document) 
 		rules = rules || len(g.Rules) > 0
 	}
 	if len(links) > 0 && len(wanted) > 0 {
-		dumped, err := rtnetlink.Dump("this host's routes", func() ([]netlink.Route, error) {
-			return listHostRoutes(wanted)
-		})
+		dumped, err := listHostRoutes(wanted)
 		if err != nil {
 			return err
 		}
@@ -75,20 +73,22 @@ func isManagedProtocol(protocol int) bool {
 
 // listHostRoutes returns the host's own routes to the wanted destinations, and its directly
 // connected routes.
-func listHostRoutes(wanted map[netip.Prefix]bool) (out []netlink.Route, err error) {
-	err = netlink.RouteListFilteredIter(netlink.FAMILY_ALL, &netlink.Route{}, netlink.RT_FILTER_TABLE,
-		func(r netlink.Route) bool {
-			if r.Table == unix.RT_TABLE_LOCAL || isManagedProtocol(int(r.Protocol)) {
+func listHostRoutes(wanted map[netip.Prefix]bool) ([]netlink.Route, error) {
+	return rtnetlink.Dump("this host's routes", func() (out []netlink.Route, err error) {
+		err = netlink.RouteListFilteredIter(netlink.FAMILY_ALL, &netlink.Route{}, netlink.RT_FILTER_TABLE,
+			func(r netlink.Route) bool {
+				if r.Table == unix.RT_TABLE_LOCAL || isManagedProtocol(int(r.Protocol)) {
+					return true
+				}
+				hasGateway := r.Gw != nil || r.Via != nil || len(r.MultiPath) > 0
+				direct := !hasGateway && r.Type == unix.RTN_UNICAST
+				if direct || wanted[destinationPrefix(r.Dst, r.Family)] {
+					out = append(out, r)
+				}
 				return true
-			}
-			hasGateway := r.Gw != nil || r.Via != nil || len(r.MultiPath) > 0
-			direct := !hasGateway && r.Type == unix.RTN_UNICAST
-			if direct || wanted[destinationPrefix(r.Dst, r.Family)] {
-				out = append(out, r)
-			}
-			return true
-		})
-	return out, err
+			})
+		return out, err
+	})
 }
 
 // findLinkOrLoopback returns the interface with the given name, or the loopback interface if there

@@ -9,6 +9,7 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"github.com/quorate/quorate/vipctl/kernel"
+	"github.com/quorate/quorate/vipctl/rtnetlink"
 	"github.com/quorate/quorate/vipctl/traffic"
 )
 
@@ -100,7 +101,10 @@ func (f *pathFinder) linkIndex(name string) int {
 func (f *pathFinder) neighboursOn(index int) map[netip.Addr]net.HardwareAddr {
 	if f.neighbours[index] == nil {
 		f.neighbours[index] = map[netip.Addr]net.HardwareAddr{}
-		list, _ := f.k.Netlink().NeighList(index, netlink.FAMILY_ALL) // the next poll retries
+		// After an error, the next poll tries again.
+		list, _ := rtnetlink.Dump("neighbours", func() ([]netlink.Neigh, error) {
+			return f.k.Netlink().NeighList(index, netlink.FAMILY_ALL)
+		})
 		for _, n := range list {
 			if addr, ok := netip.AddrFromSlice(n.IP); ok {
 				f.neighbours[index][addr.Unmap()] = n.HardwareAddr

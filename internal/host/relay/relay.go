@@ -24,6 +24,7 @@ import (
 	"github.com/quorate/quorate/vipctl"
 	"github.com/quorate/quorate/vipctl/fence"
 	"github.com/quorate/quorate/vipctl/kernel"
+	"github.com/quorate/quorate/vipctl/rtnetlink"
 	"github.com/quorate/quorate/vipctl/traffic"
 )
 
@@ -317,7 +318,9 @@ func (r *Relay) readRules() error {
 }
 
 func (r *Relay) listRules() ([]netlink.Rule, error) {
-	return r.k.Netlink().RuleListFiltered(netlink.FAMILY_ALL, &netlink.Rule{Table: r.table}, netlink.RT_FILTER_TABLE)
+	return rtnetlink.Dump("rules", func() ([]netlink.Rule, error) {
+		return r.k.Netlink().RuleListFiltered(netlink.FAMILY_ALL, &netlink.Rule{Table: r.table}, netlink.RT_FILTER_TABLE)
+	})
 }
 
 // stopDelivery stops delivering packets for the parked VIPs to local programs. It ignores errors,

@@ -51,7 +51,9 @@ func (lanKernelAdapter) UsableAddrs(link string) ([]netip.Prefix, error) {
 	if err != nil {
 		return nil, err
 	}
-	all, err := netlink.AddrList(iface, netlink.FAMILY_ALL)
+	all, err := rtnetlink.Dump("addresses of "+link, func() ([]netlink.Addr, error) {
+		return netlink.AddrList(iface, netlink.FAMILY_ALL)
+	})
 	if err != nil {
 		return nil, err
 	}
