@@ -9,6 +9,7 @@ import (
 	"github.com/quorate/quorate/internal/agent"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/clock"
+	"github.com/quorate/quorate/internal/util/netns"
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 	"github.com/quorate/quorate/vipctl/traffic"
 )
@@ -70,6 +71,5 @@ func (h Host) uplinkFunc() (func(device int) bool, error) {
 	if f := h.egress.fenceOrNil(); f != nil {
 		return f.UplinkFunc()
 	}
-	const loopbackIndex = 1
-	return func(device int) bool { return device != loopbackIndex }, nil
+	return func(device int) bool { return device != netns.LoopbackIndex }, nil
 }

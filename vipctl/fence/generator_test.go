@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/internal/protocol"
+	"github.com/quorate/quorate/internal/util/netns"
 	"github.com/quorate/quorate/vipctl"
 	"github.com/quorate/quorate/vipctl/internal/netfilter"
 )
@@ -61,7 +62,7 @@ func usually[T any](g *generator, usual T, others ...T) T {
 func (g *generator) anyAddr() netip.Addr { return pick(g, g.vip, g.vip, g.otherVIP, g.alias, g.client) }
 
 func (g *generator) ifindex() uint32 {
-	return usually[uint32](g, firstIfindex, secondIfindex, secondIfindex, loopbackIndex, wideIfindex, hugeIfindex)
+	return usually[uint32](g, firstIfindex, secondIfindex, secondIfindex, netns.LoopbackIndex, wideIfindex, hugeIfindex)
 }
 
 // mac returns the usual MAC address most of the time. The alternatives include addresses that
@@ -118,7 +119,7 @@ func (g *generator) mapEntries() []mapEntry {
 	}
 	add(90, uplinksMap, uint32(firstIfindex), uplink())
 	add(40, uplinksMap, uint32(secondIfindex), uplink())
-	for _, index := range []uint32{loopbackIndex, firstIfindex, secondIfindex, wideIfindex, hugeIfindex} {
+	for _, index := range []uint32{netns.LoopbackIndex, firstIfindex, secondIfindex, wideIfindex, hugeIfindex} {
 		add(60, internalMap, index, pick[uint8](g, 0, proxyFlag))
 	}
 	for _, key := range []linkKey{{firstIfindex, 0}, {firstIfindex, 0x807}, {secondIfindex, 0}} {

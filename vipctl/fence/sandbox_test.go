@@ -15,6 +15,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"github.com/quorate/quorate/internal/util/netns"
 	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/tests/testutil/nstest"
 )
@@ -113,7 +114,7 @@ func newSandbox(t *testing.T, object []byte, kind AttachMode, canRelay bool) *sa
 func (s *sandbox) skipOnOldKernel(t *testing.T) {
 	t.Helper()
 	frame := arpPayload(arpRequest, 6, vip4, vip4).frame(ownMAC, clientMAC)
-	_, ok, err := s.run(input{Direction: egress, Framing: ethernetFraming, Frame: frame, IngressIfindex: loopbackIndex})
+	_, ok, err := s.run(input{Direction: egress, Framing: ethernetFraming, Frame: frame, IngressIfindex: netns.LoopbackIndex})
 	must.Do(t, err)
 	if !ok {
 		t.Skip("this kernel's BPF_PROG_TEST_RUN does not accept an ingress interface")

@@ -5,10 +5,9 @@ import (
 
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/link"
+	"github.com/quorate/quorate/internal/util/netns"
 	"golang.org/x/sys/unix"
 )
-
-const loopbackIndex = 1 // the same in every network namespace
 
 // newAttacher returns the attacher of the requested kind or, if want is zero, the best one that the
 // kernel supports.
@@ -16,7 +15,7 @@ func newAttacher(want AttachMode) (attacher, error) {
 	if want == Clsact {
 		return clsact{}, nil
 	}
-	_, err := link.QueryPrograms(link.QueryOptions{Target: loopbackIndex, Attach: ebpf.AttachTCXIngress})
+	_, err := link.QueryPrograms(link.QueryOptions{Target: netns.LoopbackIndex, Attach: ebpf.AttachTCXIngress})
 	switch {
 	case err == nil:
 		return tcx{}, nil

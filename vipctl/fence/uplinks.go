@@ -9,6 +9,7 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"github.com/quorate/quorate/internal/linktopo"
+	"github.com/quorate/quorate/internal/util/netns"
 )
 
 // An Uplink is an interface through which frames leave this host toward the LAN of a group.
@@ -135,7 +136,7 @@ func (f *Fence) updateUplink(index int) {
 		mac := macOf(a)
 		var entry uplinkEntry
 		isUplink := f.maps[uplinksMap].Lookup(key, &entry) == nil
-		leadsOut := a.Index != loopbackIndex && !internal[a.Index]
+		leadsOut := a.Index != netns.LoopbackIndex && !internal[a.Index]
 		if leadsOut || isUplink && entry.MAC != mac {
 			entry.MAC = mac
 			_ = f.maps[uplinksMap].Put(key, entry)

@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/quorate/quorate/internal/util/netns"
 	"github.com/quorate/quorate/internal/util/slicesx"
 	"github.com/quorate/quorate/vipctl"
 )
@@ -38,7 +39,7 @@ func (k *Kernel) UnmanagedAddresses(match func(netip.Addr) bool) ([]InterfaceAdd
 		return nil, err
 	}
 	return k.find(func(s *Snapshot, a address) bool {
-		if a.index == loopbackIndex && (a.addr().Is6() || !answers) {
+		if a.index == netns.LoopbackIndex && (a.addr().Is6() || !answers) {
 			return false
 		}
 		return match(a.addr()) && !s.isManaged(a) && !s.isOnOtherLink(a)
@@ -71,13 +72,13 @@ func (k *Kernel) LoopbackARPBehaviour() (answers, asks bool, err error) {
 // OnLoopback returns the unmanaged addresses on the loopback interface, other than 127.0.0.0/8 and
 // ::1.
 func (s *Snapshot) OnLoopback() []netip.Addr {
-	return s.foreignAddrs(func(a address) bool { return a.index == loopbackIndex && !a.addr().IsLoopback() })
+	return s.foreignAddrs(func(a address) bool { return a.index == netns.LoopbackIndex && !a.addr().IsLoopback() })
 }
 
 // UnmanagedAddrs returns the host's unmanaged addresses, except those on the loopback interface and
 // link-local ones on other links (see SetLinkLocalScope).
 func (s *Snapshot) UnmanagedAddrs() []netip.Addr {
-	return s.foreignAddrs(func(a address) bool { return a.index != loopbackIndex && !s.isOnOtherLink(a) })
+	return s.foreignAddrs(func(a address) bool { return a.index != netns.LoopbackIndex && !s.isOnOtherLink(a) })
 }
 
 func (s *Snapshot) foreignAddrs(match func(address) bool) (addrs []netip.Addr) {
@@ -95,15 +96,12 @@ func (s *Snapshot) foreignAddrs(match func(address) bool) (addrs []netip.Addr) {
 // which match returns true, together with their interfaces.
 func (s *Snapshot) FindUnmanaged(match func(netip.Addr) bool) ([]InterfaceAddress, error) {
 	return s.find(func(a address) bool {
-		if a.index == loopbackIndex || !match(a.addr()) {
+		if a.index == netns.LoopbackIndex || !match(a.addr()) {
 			return false
 		}
 		return !s.isManaged(a) && !s.isOnOtherLink(a)
 	})
 }
-
-// loopbackIndex is the index of the loopback interface in every network namespace.
-const loopbackIndex = 1
 
 func (k *Kernel) find(match func(*Snapshot, address) bool) ([]InterfaceAddress, error) {
 	s, err := k.Snapshot()

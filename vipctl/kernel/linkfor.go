@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/quorate/quorate/internal/util/netipx"
+	"github.com/quorate/quorate/internal/util/netns"
 )
 
 // An InterfaceSubnet is an IP network on the interface with the given index.
@@ -102,7 +103,7 @@ func (s *Snapshot) hasHostNetwork(index int, addr netip.Addr) bool {
 func (s *Snapshot) hostAddrs() []address {
 	if s.hostAddrCache == nil {
 		s.hostAddrCache = slices.DeleteFunc(slices.Clone(s.addresses), func(a address) bool {
-			return a.index == loopbackIndex || s.isVIP(a)
+			return a.index == netns.LoopbackIndex || s.isVIP(a)
 		})
 	}
 	return s.hostAddrCache

@@ -14,6 +14,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// LoopbackIndex is the index of the loopback interface in every network namespace.
+const LoopbackIndex = 1
+
 // A Handle is a reference to a network namespace and keeps it alive. It is safe for concurrent use.
 type Handle struct {
 	file *os.File

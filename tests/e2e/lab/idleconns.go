@@ -9,6 +9,7 @@ import (
 	"os"
 	"time"
 
+	utilnetns "github.com/quorate/quorate/internal/util/netns"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 )
@@ -72,7 +73,6 @@ func (h *Host) OpenIdleConns(ctx context.Context, server *Host, to netip.Addr, n
 
 // routeIdleClients makes idleClients local to h, and routes it through h on the other hosts.
 func (h *Host) routeIdleClients() error {
-	const loopbackIndex = 1
 	dst := &net.IPNet{IP: idleClients.Addr().AsSlice(), Mask: net.CIDRMask(idleClients.Bits(), 32)}
 	for _, host := range h.lab.Hosts() {
 		if host.nl == nil {
@@ -82,7 +82,7 @@ func (h *Host) routeIdleClients() error {
 		if host == h {
 			route = netlink.Route{
 				Dst:       dst,
-				LinkIndex: loopbackIndex,
+				LinkIndex: utilnetns.LoopbackIndex,
 				Table:     unix.RT_TABLE_LOCAL,
 				Type:      unix.RTN_LOCAL,
 				Scope:     netlink.SCOPE_HOST,
