@@ -81,7 +81,7 @@ func DeleteStaleConntrack(k *kernel.Kernel, addrs []netip.Addr, isUplink func(de
 		}
 	}
 	isExternal := routedVia(k, isUplink)
-	_, err = flushConntrack(k, addrs, func(f flow) bool { return f.isStale(isLocal, isExternal) })
+	_, err = flushConntrack(k, addrs, func(f flow) bool { return f.isBrokenByMove(isLocal, isExternal) })
 	return err
 }
 
@@ -95,10 +95,10 @@ func hasConntrackEntries(k *kernel.Kernel) (tracking bool) {
 	return tracking
 }
 
-// isStale reports whether the flow predates the arrival or departure of one of the moved addresses
-// and must be deleted. isLocal has a key for every moved address, and its value is true if the
-// address is now on this host.
-func (f flow) isStale(isLocal map[netip.Addr]bool, isExternal func(netip.Addr) bool) bool {
+// isBrokenByMove reports whether the flow predates the arrival or departure of one of the moved
+// addresses and must be deleted. isLocal has a key for every moved address, and its value is true if
+// the address is now on this host. Unlike staleSweep.isStale, it judges by the addresses alone.
+func (f flow) isBrokenByMove(isLocal map[netip.Addr]bool, isExternal func(netip.Addr) bool) bool {
 	local, moved := isLocal[f.orig.dst]
 	published := f.reply.src != f.orig.dst
 	switch {
