@@ -39,7 +39,6 @@ var flapBackoff = pace.Backoff{First: 4 * time.Second, Max: 32 * time.Second}
 // A flapState tracks the recent failovers of one group.
 type flapState struct {
 	owner        fsm.InstanceID
-	assignedAt   election.Instant // when the current owner was assigned
 	servingSince election.Instant // the start of the current owner's latest uninterrupted service
 	steady       bool             // the current owner has served for longer than briefTenure
 	briefTenures int              // number of consecutive earlier owners that served only briefly
@@ -47,10 +46,11 @@ type flapState struct {
 	delaying     bool             // the replacement of the current owner has been delayed
 }
 
-// recordOwnerChange updates a group's flapState for the new assignment a.
+// recordOwnerChange updates a group's flapState for the new assignment a. It must run before o is
+// reset.
 func (c *Controller) recordOwnerChange(o *openProgress, a fsm.Assignment) {
 	prev := o.flaps
-	next := flapState{owner: a.Owner, assignedAt: c.shared.Now}
+	next := flapState{owner: a.Owner}
 	if !prev.owner.IsZero() && placement.IsFailover(a.Reason) {
 		if !prev.steady {
 			next.briefTenures = prev.briefTenures
@@ -82,12 +82,12 @@ func (f *flapState) isCircling() bool { return f.briefTenures >= maxBriefTenures
 // current one.
 func (c *Controller) lossHasFollowed(o *openProgress) bool {
 	f := &o.flaps
-	windowEnd := f.assignedAt.Add(lossFollowWindow)
+	windowEnd := o.assignedAt.Add(lossFollowWindow)
 	if !c.hasHeavyLoss(f.owner) || c.troubles[f.owner].lossSince >= windowEnd {
 		return false
 	}
 	for id, failure := range o.failed {
-		isRecent := id != f.owner && f.assignedAt.Sub(failure.last) < lossFollowWindow
+		isRecent := id != f.owner && o.assignedAt.Sub(failure.last) < lossFollowWindow
 		if until := c.troubles[id].lossUntil; isRecent && until >= failure.last && until < windowEnd {
 			return true
 		}
