@@ -170,8 +170,12 @@ func (b *batch) addSet(set *nftables.Set, keys Keys) {
 
 // sendKeys calls request with the keys, in chunks that fit into one netlink attribute.
 func (b *batch) sendKeys(request func(*nftables.Set, []nftables.SetElement) error, set *nftables.Set, keys Keys) {
-	// The kernel needs the bounds of ranges in order, to check that they do not overlap.
-	for chunk := range slices.Chunk(slices.Sorted(maps.Keys(keys)), MaxInlineKeys) {
+	list := slices.Collect(maps.Keys(keys))
+	if set.Interval {
+		// The kernel needs the bounds of ranges in order, to check that they do not overlap.
+		slices.Sort(list)
+	}
+	for chunk := range slices.Chunk(list, MaxInlineKeys) {
 		elements := make([]nftables.SetElement, len(chunk))
 		for i, key := range chunk {
 			elements[i] = nftables.SetElement{Key: []byte(key), Timeout: set.Timeout}
