@@ -21,24 +21,23 @@ import (
 // more, the owner needs the third observation anyway, so the comparison takes no extra time. The
 // leader only combines the latest reports (placement/evidence.go), so a new leader needs no history.
 
-// addCheckTrend adds to r how the group's health checks on this node compare with those on others.
-func (g *group) addCheckTrend(r *election.CheckReport) {
-	c := &g.groups.comparison
+// addTrend adds to r how the group's health checks on this node compare with those on others.
+func (c *checkComparison) addTrend(g *group, r *election.CheckReport) {
 	switch {
-	case !c.anyFailure && len(c.verifications) == 0, !feature.CheckTrends.In(g.shared.State.Level):
+	case c.isIdle(), !feature.CheckTrends.In(c.shared.State.Level):
 	case !g.isOwner():
-		r.Trend, r.Subject = g.standbyTrend()
+		r.Trend, r.Subject = c.standbyTrend(g)
 	case c.anyFailure && g.lifecycle.isOpen():
-		r.Trend, r.Subject = g.ownerTrend()
+		r.Trend, r.Subject = c.ownerTrend(g)
 	}
 }
 
 // comparableChecks returns the group's health checks that should give the same result on all nodes,
 // each with the set that contains it.
-func (g *group) comparableChecks() iter.Seq2[election.CheckSet, *fsm.Check] {
+func (e *groupEnv) comparableChecks() iter.Seq2[election.CheckSet, *fsm.Check] {
 	return func(yield func(election.CheckSet, *fsm.Check) bool) {
-		for i, name := range g.def.Checks {
-			def := g.groups.healthChecks.defs[name]
+		for i, name := range e.def.Checks {
+			def := e.groups.healthChecks.defs[name]
 			if def == nil || def.OwnerOnly || def.SelectsRole {
 				continue
 			}
@@ -51,13 +50,13 @@ func (g *group) comparableChecks() iter.Seq2[election.CheckSet, *fsm.Check] {
 
 // ownerTrend returns the trend of the health checks on the owner, and the health checks that the
 // standbys must verify.
-func (g *group) ownerTrend() (election.CheckTrend, election.CheckSet) {
+func (c *checkComparison) ownerTrend(g *group) (election.CheckTrend, election.CheckSet) {
 	var lastFailed election.CheckSet
 	var decisive election.CheckSet // failures that justify a move, whatever the other results are
 	var anyFailing, anyUnsettled bool
 	unweightedFailing := 0
 	for check, def := range g.comparableChecks() {
-		r := g.groups.healthChecks.results[def.Name]
+		r := c.checks.results[def.Name]
 		if r.LastRun.IsFailure() {
 			lastFailed |= check
 		}
@@ -75,7 +74,10 @@ func (g *group) ownerTrend() (election.CheckTrend, election.CheckSet) {
 		}
 	}
 	switch {
-	case !anyFailing && lastFailed == 0, g.hasOtherFailure(unweightedFailing):
+	case !anyFailing && lastFailed == 0:
+		return 0, 0
+	case len(g.eligibility.failingReasons()) > unweightedFailing:
+		// The group should leave for a reason that needs no comparison, such as a tracked interface.
 		return 0, 0
 	case decisive != 0:
 		return election.TrendFailing, decisive
@@ -85,11 +87,4 @@ func (g *group) ownerTrend() (election.CheckTrend, election.CheckSet) {
 		return election.TrendFailing, lastFailed
 	}
 	return election.TrendSuspect, lastFailed
-}
-
-// hasOtherFailure reports whether the group should leave this node for a reason that needs no
-// comparison, such as a tracked interface. compared is the number of failing comparable health
-// checks without a weight.
-func (g *group) hasOtherFailure(compared int) bool {
-	return len(g.eligibility.failingReasons()) > compared
 }

@@ -45,7 +45,7 @@ func (gs *Groups) OnConfigChanged() {
 	gs.updateTogether()
 	gs.table.byAddr = nil
 	gs.healthChecks.setDefinitions(gs.shared.State.Document.Checks)
-	gs.forgetRemovedChecks()
+	gs.comparison.forgetRemovedChecks()
 	gs.updateRouters()
 }
 
@@ -56,7 +56,7 @@ func (gs *Groups) OnAssignmentsApplied() {
 	for _, g := range gs.table.all() {
 		g.applyAssignment()
 	}
-	gs.updateVerifications()
+	gs.comparison.updateVerifications()
 }
 
 // changeAddresses applies a group definition with different addresses or interfaces. If possible,
@@ -137,4 +137,33 @@ func (g *group) onJoinResult(ev core.EnsureResult) {
 		return
 	}
 	g.change.onJoined()
+}
+
+// remove forgets a deleted group that has nothing left to do on this host.
+func (gs *Groups) remove(g *group) {
+	gs.table.remove(g)
+	gs.history.RemoveGroup(g.name)
+	gs.record.due = true
+	gs.shared.Emit(core.UnwatchAdverts{Group: *g.def})
+}
+
+// applyAssignment reads from the replicated state the group's epoch, its previous owner, and the
+// addresses that another node might still serve.
+func (g *group) applyAssignment() {
+	if changed := g.lease.updateHeldElsewhere(); changed {
+		g.MarkDirty()
+	}
+	a := g.assignment()
+	if changed := g.lease.updateEpoch(a.Epoch); !changed {
+		return
+	}
+	g.MarkDirty()
+	if g.def.KeepFor > 0 {
+		g.relay.updatePreviousOwners()
+	}
+	g.resetLingeringConnections()
+	// Before it runs a before_active hook, the new owner waits for a report that reflects the move.
+	if g.needsLease() && a.Owner == g.shared.Self.ID || g.hasBeforeActive() {
+		g.shared.RenewSoon()
+	}
 }

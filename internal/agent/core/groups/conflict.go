@@ -8,6 +8,15 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 )
 
+const (
+	// conflictBackoff is how long an address conflict makes this host ineligible for the group.
+	// While this node remains the owner, it probes again sooner. That delay is reprobeDelayPerGroup
+	// times the number of groups with a conflict, and at least minReprobeDelay.
+	conflictBackoff      = 10 * time.Second
+	minReprobeDelay      = time.Second
+	reprobeDelayPerGroup = 20 * time.Millisecond
+)
+
 // A conflictWatch tracks whether a host outside the cluster uses one of the group's addresses.
 type conflictWatch struct {
 	*groupEnv

@@ -36,7 +36,10 @@ func (gs *Groups) onHealthCheckResult(ev core.CheckResult) {
 	if changed {
 		gs.MarkAllGroupsDirty() // now, because onCheckRun can make the leader read the reports
 	}
-	gs.onCheckRun(prev, ev)
+	if hasNews := gs.comparison.onCheckRun(prev, ev); hasNews {
+		gs.shared.RenewSoon()
+		gs.leader.Decide()
+	}
 	if changed {
 		gs.updateRouters()
 		gs.OnEligibilityChanged()

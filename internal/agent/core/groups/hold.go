@@ -1,9 +1,12 @@
 package groups
 
 import (
+	"slices"
+
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/vipctl"
 )
 
 // This file decides whether this node should try to hold a group.
@@ -62,3 +65,31 @@ func (g *group) mayBeHeldElsewhere() bool {
 //
 //quorate:rule cleanup-before-first-renewal
 func (gs *Groups) isCleanupDone() bool { return gs.PreviousRun.Done }
+
+// isAddressInUse reports whether one of the group's addresses is still installed for another group
+// or is being removed. The group must then wait. Otherwise the pending removal would delete the
+// address, or its fence entry, after this group has installed it.
+//
+//quorate:rule await-address-removal
+func (g *group) isAddressInUse() bool {
+	// Also wait while this host is terminating connections left from when it last owned the group.
+	if g.relay.isStopping() {
+		return true
+	}
+	for _, addr := range g.def.ScopedAddrs() {
+		matches := func(p vipctl.Address) bool { return p.ScopedAddr() == addr }
+		for _, o := range g.groups.table.groupsWithAddr(addr) {
+			if slices.ContainsFunc(o.change.leaving.Addrs, matches) ||
+				o != g && slices.ContainsFunc(o.installed.bound, matches) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// needsLease reports whether this node must request the group's lease from the voters.
+func (g *group) needsLease() bool {
+	opening := g.lifecycle.phase == waiting || g.lifecycle.phase == probing
+	return opening || g.lifecycle.isOpen() && !g.handover.isStarted()
+}

@@ -98,6 +98,18 @@ func (l *groupLease) extend() (moved, reconfirmed bool) {
 	return true, reconfirmed
 }
 
+// wakeForExtension schedules an open group for when time alone can allow a later deadline.
+func (l *groupLease) wakeForExtension() {
+	if l.lifecycle.confirmedEpoch != l.lifecycle.epoch {
+		if at, ok := l.earliestStart(); ok {
+			l.WakeAt(at)
+		}
+	}
+	if holdsOnQuorumLoss(l.def) {
+		l.wakeIfFuture(l.unconfirmedExtensionAt())
+	}
+}
+
 // canExtendUnconfirmed reports whether the lease deadline of an active group may be extended now
 // without the voters' confirmation. That requires on_quorum_loss: hold, an imminent deadline, too
 // few reachable voters for a quorum, and no sign of a newer assignment. A process that recently
@@ -236,12 +248,9 @@ func (l *groupLease) onRefusal(a election.Answer, ga election.GroupAnswer) {
 	l.LogForGroup(core.Error, msg)
 }
 
-// release makes the group idle and queues a message that tells the voters that the lease is given
-// up. The group's VIPs must already be blocked, and its addresses, routes and rules must be gone
-// from the host.
+// release queues a message that tells the voters that the lease is given up. The group's VIPs must
+// already be blocked, and its addresses, routes and rules must be gone from the host.
 func (l *groupLease) release() {
-	l.lifecycle.enterPhase(idle, l.shared.Now)
-	l.lifecycle.deadline = 0
 	l.releasedAt = l.shared.Now
 	l.repeatUntil = max(l.shared.Now, l.groups.PreviousRun.InheritedUntil()).Add(l.shared.Lease)
 	l.invalidateReplies()

@@ -5,11 +5,7 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 )
 
-// A phase is the state of a group's state machine on this host.
-//
-//	idle → waiting → (probing →) (preparing →) binding → active
-//	  ↑       ↓                       ↓           ↓        ↓
-//	  └─── closing ←──────────────────┴───────────┴────────┘
+// A phase is the state of a group's state machine on this host. phases.go has the transitions.
 type phase uint8
 
 const (

@@ -92,7 +92,7 @@ func (g *group) maybePrestage() {
 		g.WakeAt(from)
 		return
 	}
-	if admitted := g.groups.admitStart(g); !admitted {
+	if admitted := g.groups.starts.admitStart(g); !admitted {
 		return
 	}
 	// The group has no lease deadline yet, so install blocks the addresses before adding them.

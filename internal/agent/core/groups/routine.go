@@ -55,8 +55,7 @@ func (g *group) hasRoutineReport() bool {
 	if !g.lifecycle.routine || g.groups.LANs.AnyPartitioned() {
 		return false
 	}
-	c := &g.groups.comparison
-	return !c.anyFailure && len(c.verifications) == 0 || len(g.def.Checks) == 0
+	return g.groups.comparison.isIdle() || len(g.def.Checks) == 0
 }
 
 // report returns the group's state as a renewal reports it.

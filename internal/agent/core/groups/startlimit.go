@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/internal/agent/core"
 )
 
 // Starting a group takes far more processor time than renewing its lease. After a failover or a
@@ -22,6 +23,8 @@ const (
 
 // A startLimiter decides how many groups may begin to install their addresses.
 type startLimiter struct {
+	shared *core.NodeState
+
 	starting       []*group // the groups that were allowed to start; some may have finished since
 	deferred       []*group // the groups that were not, in order
 	startsThisTick int
@@ -29,15 +32,16 @@ type startLimiter struct {
 	latestDeadline election.Instant // the latest lease deadline of any group on this host
 }
 
+func (l *startLimiter) onTick() { l.startsThisTick = 0 }
+
 func (l *startLimiter) onDeadlineWritten(deadline election.Instant) {
 	l.latestDeadline = max(l.latestDeadline, deadline)
 }
 
 // admitStart reports whether the group may begin to install its addresses now. If not, its state
 // machine runs again when other groups have made room.
-func (gs *Groups) admitStart(g *group) bool {
-	l := &gs.starts
-	if gs.startCapacity() == 0 {
+func (l *startLimiter) admitStart(g *group) bool {
+	if l.capacity() == 0 {
 		if !g.startDeferred {
 			g.startDeferred = true
 			l.deferred = append(l.deferred, g)
@@ -53,36 +57,35 @@ func (gs *Groups) admitStart(g *group) bool {
 // not, the next tick asks again. While the event loop is saturated, the groups wait and then go
 // together: a renewal is much cheaper if no group has changed since the last one. The wait ends
 // before the leader replaces an owner that makes no progress.
-func (gs *Groups) admitProbe() bool {
-	waited := gs.shared.Since(gs.starts.lastProbeAt)
-	if gs.shared.IsSaturated() && waited > 0 && waited < (election.TakeoverTimeoutLeases-1)*gs.shared.Lease {
+func (l *startLimiter) admitProbe() bool {
+	waited := l.shared.Since(l.lastProbeAt)
+	if l.shared.IsSaturated() && waited > 0 && waited < (election.TakeoverTimeoutLeases-1)*l.shared.Lease {
 		return false
 	}
-	gs.starts.lastProbeAt = gs.shared.Now
+	l.lastProbeAt = l.shared.Now
 	return true
 }
 
-// startCapacity returns how many more groups may start now.
-func (gs *Groups) startCapacity() int {
-	capacity := maxStarting - len(gs.starts.starting)
-	if gs.areRenewalsLate() {
-		capacity = min(capacity, maxStartsWhileLate-gs.starts.startsThisTick)
+// capacity returns how many more groups may start now.
+func (l *startLimiter) capacity() int {
+	free := maxStarting - len(l.starting)
+	if l.areRenewalsLate() {
+		free = min(free, maxStartsWhileLate-l.startsThisTick)
 	}
-	return max(0, capacity)
+	return max(0, free)
 }
 
 // areRenewalsLate reports whether this host serves groups and has used up more than half of the
 // time that the lease leaves for a renewal to be confirmed.
-func (gs *Groups) areRenewalsLate() bool {
-	remaining := gs.starts.latestDeadline.Sub(gs.shared.Now)
-	return remaining > 0 && remaining < (gs.shared.Lease-gs.shared.RenewInterval)/2
+func (l *startLimiter) areRenewalsLate() bool {
+	remaining := l.latestDeadline.Sub(l.shared.Now)
+	return remaining > 0 && remaining < (l.shared.Lease-l.shared.RenewInterval)/2
 }
 
-// resumeDeferredStarts schedules as many deferred groups as there is room for.
-func (gs *Groups) resumeDeferredStarts() {
-	l := &gs.starts
+// resumeDeferred schedules as many deferred groups as there is room for.
+func (l *startLimiter) resumeDeferred() {
 	l.starting = slices.DeleteFunc(l.starting, func(g *group) bool { return !g.isInstalling() })
-	n := min(len(l.deferred), gs.startCapacity())
+	n := min(len(l.deferred), l.capacity())
 	for _, g := range l.deferred[:n] {
 		g.startDeferred = false
 		g.MarkDirty()

@@ -15,6 +15,10 @@ import (
 
 // A checkComparison holds the state for comparing health checks with other nodes.
 type checkComparison struct {
+	shared *core.NodeState
+	table  *groupTable
+	checks *healthCheckSet
+
 	// anyFailure is true if a comparable health check counts as failing here, or failed last time.
 	anyFailure bool
 	// For each health check, when a run last passed after a failed one.
@@ -41,24 +45,27 @@ type verification struct {
 	delayed bool
 }
 
+// isIdle reports whether no health check fails here or on an owner, so that there is nothing to compare.
+func (c *checkComparison) isIdle() bool { return !c.anyFailure && len(c.verifications) == 0 }
+
 // standbyTrend returns this node's result for the health checks that fail on the group's owner, and
 // the set of those health checks.
-func (g *group) standbyTrend() (election.CheckTrend, election.CheckSet) {
-	if len(g.groups.comparison.verifications) == 0 {
+func (c *checkComparison) standbyTrend(g *group) (election.CheckTrend, election.CheckSet) {
+	if len(c.verifications) == 0 {
 		return 0, 0
 	}
-	subject := g.checksToVerify()
+	subject := c.checksToVerify(g)
 	owner := g.assignment().Owner
 	complete := subject != 0
 	for check, def := range g.comparableChecks() {
-		r := g.groups.healthChecks.results[def.Name]
-		v := g.groups.comparison.verifications[ownerFailure{owner, def.Name}]
+		r := c.checks.results[def.Name]
+		v := c.verifications[ownerFailure{owner, def.Name}]
 		switch {
 		case !subject.Contains(check):
 		case !r.Pass: // already reported, as ineligibility or as a lower priority
 		case v == nil:
 			complete = false
-		case r.LastRun.IsFailure(), g.shared.Now < v.trustedAt:
+		case r.LastRun.IsFailure(), c.shared.Now < v.trustedAt:
 			return election.TrendDoubtful, subject
 		case r.Request < v.gen:
 			complete = false
@@ -72,13 +79,13 @@ func (g *group) standbyTrend() (election.CheckTrend, election.CheckSet) {
 
 // checksToVerify returns the health checks that the group's owner, another node, reports as
 // failing. If the owner's reports do not reach this node, any of the health checks may be failing.
-func (g *group) checksToVerify() election.CheckSet {
+func (c *checkComparison) checksToVerify(g *group) election.CheckSet {
 	owner := g.assignment().Owner
-	p := g.shared.Peers[owner]
+	p := c.shared.Peers[owner]
 	switch {
-	case g.groups.isHiddenOwner(owner):
+	case c.isHiddenOwner(owner):
 		return election.AllChecks
-	case p == nil || !g.shared.ReceivesFrom(owner):
+	case p == nil || !c.shared.ReceivesFrom(owner):
 		return 0
 	}
 	switch r := p.Groups[g.name].Checks; r.Trend {
@@ -90,8 +97,8 @@ func (g *group) checksToVerify() election.CheckSet {
 
 // isHiddenOwner reports whether a node owns a group and reaches a majority, but not this node. The
 // second lease duration excludes a failed owner whose loss the voters have yet to report.
-func (gs *Groups) isHiddenOwner(id fsm.InstanceID) bool {
-	s := gs.shared
+func (c *checkComparison) isHiddenOwner(id fsm.InstanceID) bool {
+	s := c.shared
 	if id == s.Self.ID || id.IsZero() || !s.OwnsAnyGroup(id) {
 		return false
 	}
@@ -102,41 +109,41 @@ func (gs *Groups) isHiddenOwner(id fsm.InstanceID) bool {
 // OnPeerReportChanged handles a complete renewal that differs from the peer's previous one.
 func (gs *Groups) OnPeerReportChanged(from fsm.InstanceID) {
 	if gs.shared.OwnsAnyGroup(from) {
-		gs.updateVerifications()
+		gs.comparison.updateVerifications()
 	}
 }
 
 // watchSilentOwners updates the verifications when an owner's reports stop arriving, which no event
 // indicates. It runs on every tick.
-func (gs *Groups) watchSilentOwners() {
-	if !gs.verifiesChecks() {
+func (c *checkComparison) watchSilentOwners() {
+	if !c.verifiesChecks() {
 		return
 	}
-	isHidden := func(n fsm.Node) bool { return gs.isHiddenOwner(n.ID) }
-	if len(gs.comparison.verifications) > 0 || slices.ContainsFunc(gs.shared.Nodes(), isHidden) {
-		gs.updateVerifications()
+	isHidden := func(n fsm.Node) bool { return c.isHiddenOwner(n.ID) }
+	if len(c.verifications) > 0 || slices.ContainsFunc(c.shared.Nodes(), isHidden) {
+		c.updateVerifications()
 	}
 }
 
-func (gs *Groups) verifiesChecks() bool {
-	s := gs.shared
-	return feature.CheckTrends.In(s.State.Level) && s.Self.Role != fsm.Witness && len(gs.healthChecks.defs) > 0
+func (c *checkComparison) verifiesChecks() bool {
+	s := c.shared
+	return feature.CheckTrends.In(s.State.Level) && s.Self.Role != fsm.Witness && len(c.checks.defs) > 0
 }
 
 // updateVerifications starts a verification for each health check that has begun to fail on an
 // owner, and discards those of the health checks that no longer fail there.
-func (gs *Groups) updateVerifications() {
-	previous := gs.comparison.verifications
-	gs.comparison.verifications = nil
-	if !gs.verifiesChecks() {
+func (c *checkComparison) updateVerifications() {
+	previous := c.verifications
+	c.verifications = nil
+	if !c.verifiesChecks() {
 		return
 	}
 	current := map[ownerFailure]*verification{}
-	for _, g := range gs.table.all() {
+	for _, g := range c.table.all() {
 		if len(g.def.Checks) == 0 {
 			continue
 		}
-		subject := g.checksToVerify()
+		subject := c.checksToVerify(g)
 		if subject == 0 {
 			continue
 		}
@@ -147,81 +154,77 @@ func (gs *Groups) updateVerifications() {
 			}
 			current[key] = previous[key]
 			if current[key] == nil {
-				current[key] = gs.startVerification(def)
+				current[key] = c.startVerification(def)
 			}
 		}
 	}
-	gs.comparison.verifications = current
+	c.verifications = current
 	if !maps.Equal(previous, current) {
-		gs.shared.RenewSoon()
+		c.shared.RenewSoon()
 	}
 }
 
-func (gs *Groups) startVerification(def *fsm.Check) *verification {
-	v := &verification{gen: gs.shared.NextGen()}
-	if at, ok := gs.comparison.recoveredAt[def.Name]; ok {
-		v.trustedAt = at.Add(gs.recoveryLag(def))
+func (c *checkComparison) startVerification(def *fsm.Check) *verification {
+	v := &verification{gen: c.shared.NextGen()}
+	if at, ok := c.recoveredAt[def.Name]; ok {
+		v.trustedAt = at.Add(c.recoveryLag(def))
 	}
-	gs.shared.Emit(core.RunCheck{Check: def.Name, Gen: v.gen})
+	c.shared.Emit(core.RunCheck{Check: def.Name, Gen: v.gen})
 	return v
 }
 
 // recoveryLag returns how much later than this node another one may report the end of a shared
 // outage. A run that times out skips the starts that it overlaps, the next run takes up to the
 // timeout, and a report arrives within a lease duration.
-func (gs *Groups) recoveryLag(def *fsm.Check) time.Duration {
+func (c *checkComparison) recoveryLag(def *fsm.Check) time.Duration {
 	period := def.Interval + def.Timeout.Truncate(def.Interval)
-	return period + def.Timeout + gs.shared.Lease
+	return period + def.Timeout + c.shared.Lease
 }
 
 // onCheckRun updates the comparison after the result of a health check has changed from prev to
-// cur.
-func (gs *Groups) onCheckRun(prev, cur core.CheckResult) {
-	def := gs.healthChecks.defs[cur.Check]
-	gs.updateAnyFailure()
+// cur. It reports whether the peers and the leader must be told.
+func (c *checkComparison) onCheckRun(prev, cur core.CheckResult) (hasNews bool) {
+	def := c.checks.defs[cur.Check]
+	c.updateAnyFailure()
 	if def == nil || cur.LastRun == 0 {
-		return
+		return false
 	}
-	c := &gs.comparison
 	if prev.LastRun.IsFailure() && cur.LastRun == core.RunPassed {
-		c.recoveredAt[cur.Check] = gs.shared.Now
+		c.recoveredAt[cur.Check] = c.shared.Now
 	}
 	for key, v := range c.verifications {
 		if key.check == cur.Check {
-			gs.updateDelay(v, def, prev, cur)
+			c.updateDelay(v, def, prev, cur)
 		}
 	}
-	hasNews := prev.LastRun != cur.LastRun || len(c.verifications) > 0
-	if gs.verifiesChecks() && hasNews {
-		gs.shared.RenewSoon()
-		gs.leader.Decide()
-	}
+	hasNews = prev.LastRun != cur.LastRun || len(c.verifications) > 0
+	return c.verifiesChecks() && hasNews
 }
 
 // updateDelay postpones the time from which v trusts a pass, if the health check has just
 // recovered. That happens once per outage of this node.
-func (gs *Groups) updateDelay(v *verification, def *fsm.Check, prev, cur core.CheckResult) {
-	verifiedFor := gs.shared.Since(max(v.trustedAt, gs.comparison.recoveredAt[def.Name]))
+func (c *checkComparison) updateDelay(v *verification, def *fsm.Check, prev, cur core.CheckResult) {
+	verifiedFor := c.shared.Since(max(v.trustedAt, c.recoveredAt[def.Name]))
 	switch {
 	case cur.LastRun == core.RunPassed:
 		if prev.LastRun.IsFailure() && !v.delayed {
-			v.trustedAt = gs.shared.Now.Add(gs.recoveryLag(def))
+			v.trustedAt = c.shared.Now.Add(c.recoveryLag(def))
 			v.delayed = true
 		}
 	case cur.LastRun == core.RunFailedAgain && !cur.Pass: // an outage, not an occasional failure
 		v.delayed = false
-	case prev.LastRun == core.RunPassed && verifiedFor >= gs.shared.Lease:
+	case prev.LastRun == core.RunPassed && verifiedFor >= c.shared.Lease:
 		v.delayed = false // the leader has had its chance to move the group here
 	}
 }
 
 // updateAnyFailure recomputes checkComparison.anyFailure, which spares a healthy node all other
 // work.
-func (gs *Groups) updateAnyFailure() {
-	gs.comparison.anyFailure = false
-	for _, r := range gs.healthChecks.results {
+func (c *checkComparison) updateAnyFailure() {
+	c.anyFailure = false
+	for _, r := range c.checks.results {
 		if r.LastRun.IsFailure() || r.LastRun == core.RunPassed && !r.Pass {
-			gs.comparison.anyFailure = true
+			c.anyFailure = true
 			return
 		}
 	}
@@ -229,9 +232,9 @@ func (gs *Groups) updateAnyFailure() {
 
 // forgetRemovedChecks discards the state of the comparison for health checks that are no longer
 // configured.
-func (gs *Groups) forgetRemovedChecks() {
-	maps.DeleteFunc(gs.comparison.recoveredAt, func(name string, _ election.Instant) bool {
-		return gs.healthChecks.defs[name] == nil
+func (c *checkComparison) forgetRemovedChecks() {
+	maps.DeleteFunc(c.recoveredAt, func(name string, _ election.Instant) bool {
+		return c.checks.defs[name] == nil
 	})
-	gs.updateAnyFailure()
+	c.updateAnyFailure()
 }
