@@ -14,7 +14,7 @@ import (
 	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/internal/doctor/preflight"
 	"github.com/quorate/quorate/internal/host/stale"
-	"github.com/quorate/quorate/internal/keepalived/running"
+	"github.com/quorate/quorate/internal/keepalived"
 	"github.com/quorate/quorate/vipctl/kernel"
 )
 
@@ -31,7 +31,7 @@ func DiagnoseHost(ctx context.Context, cfg *config.Config, version string, reaso
 	f.Host = collect.Gather(ctx, opts)
 	f.Preflight = new(preflight.ExamineStopped(ctx, cfg))
 	var keepalivedVIPs []string
-	for _, a := range running.Addresses() {
+	for _, a := range keepalived.RunningAddresses() {
 		if slices.Contains(cfg.Document.Addrs(), a) {
 			keepalivedVIPs = append(keepalivedVIPs, a.String())
 		}

@@ -13,7 +13,7 @@ import (
 	"github.com/quorate/quorate/internal/cluster"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/host"
-	"github.com/quorate/quorate/internal/keepalived/running"
+	"github.com/quorate/quorate/internal/keepalived"
 	"github.com/quorate/quorate/internal/lan/lanwatch"
 	"github.com/quorate/quorate/internal/metrics"
 	"github.com/quorate/quorate/internal/nodestatus"
@@ -41,7 +41,7 @@ type liveNode struct {
 
 // newLiveNode returns a liveNode. See reloader for compareDocument.
 func newLiveNode(opt Options, compareDocument func(*config.Config) []string) *liveNode {
-	n := &liveNode{node: newNode(opt), keepalived: keepalivedFinder{scan: running.Addresses}}
+	n := &liveNode{node: newNode(opt), keepalived: keepalivedFinder{scan: keepalived.RunningAddresses}}
 	n.reloader = &reloader{node: n, compareDocument: compareDocument, active: *opt.Config}
 	return n
 }

@@ -23,7 +23,7 @@ import (
 	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/host"
 	"github.com/quorate/quorate/internal/initsys"
-	"github.com/quorate/quorate/internal/keepalived/running"
+	"github.com/quorate/quorate/internal/keepalived"
 	"github.com/quorate/quorate/vipctl/fence"
 )
 
@@ -146,7 +146,7 @@ func (r *Result) checkGroups(cfg *config.Config, links []config.Link) {
 // quorate is configured to take over. Such addresses are expected during a migration, so each one
 // produces a warning instead of an error.
 func (r *Result) excludeKeepalivedVIPs(cfg *config.Config, links []config.Link) []config.Link {
-	keepalivedAddrs := running.Addresses()
+	keepalivedAddrs := keepalived.RunningAddresses()
 	var held []netip.Addr
 	serves := func(l config.Link, addr netip.Addr) bool {
 		return slices.ContainsFunc(cfg.Document.Groups, func(g fsm.Group) bool {

@@ -25,7 +25,6 @@ import (
 	"github.com/quorate/quorate/internal/token"
 	"github.com/quorate/quorate/internal/witness"
 	"github.com/quorate/quorate/internal/witness/raftvoter"
-	"github.com/quorate/quorate/internal/witness/raftvoter/raftwire"
 	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/tests/testutil/tier"
@@ -120,7 +119,7 @@ func (c *hostileCluster) header() raft.RPCHeader {
 
 // sendInvalidRequests sends malformed and oversized Raft requests until ctx is done.
 func (c *hostileCluster) sendInvalidRequests(ctx context.Context) {
-	tooMuch := make([]byte, raftwire.MaxRequestSize+1<<20)
+	tooMuch := make([]byte, maxRaftRequestSize+1<<20)
 	states := [][]byte{
 		[]byte(`{"Nodes":{},"Document":{"Groups":[` + strings.Repeat("{},", 1<<20) + `{}]}}`),
 		[]byte(`{"Cluster":"66660000000000000000000000000000","Index":9,"Term":9,` +

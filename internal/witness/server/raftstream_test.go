@@ -1,4 +1,4 @@
-package raftwire
+package server
 
 import (
 	"bytes"
@@ -16,13 +16,13 @@ import (
 	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
-// A conn combines the two directions of a fake connection.
-type conn struct {
+// A fakeRaftConn combines the two directions of a fake connection.
+type fakeRaftConn struct {
 	io.Reader
 	io.Writer
 }
 
-func request(t testing.TB, kind byte, body any) []byte {
+func encodeRaftRequest(t testing.TB, kind byte, body any) []byte {
 	t.Helper()
 	b := bytes.NewBuffer([]byte{kind})
 	handle := new(codec.MsgpackHandle)
@@ -31,43 +31,43 @@ func request(t testing.TB, kind byte, body any) []byte {
 	return b.Bytes()
 }
 
-var header = raft.RPCHeader{ProtocolVersion: 3, ID: []byte("id"), Addr: []byte("10.0.0.1:7950")}
+var testRaftHeader = raft.RPCHeader{ProtocolVersion: 3, ID: []byte("id"), Addr: []byte("10.0.0.1:7950")}
 
-// TestRequests decodes each kind of request as hashicorp/raft's transport encodes it.
-func TestRequests(t *testing.T) {
+// TestRaftStreamRequests decodes each kind of request as hashicorp/raft's transport encodes it.
+func TestRaftStreamRequests(t *testing.T) {
 	entry := &raft.Log{Index: 4, Term: 2, Type: raft.LogCommand, Data: []byte("x"), AppendedAt: time.Unix(7, 0).UTC()}
 	all := []struct {
 		kind byte
 		body any
 	}{
 		{0, &raft.AppendEntriesRequest{
-			RPCHeader:         header,
+			RPCHeader:         testRaftHeader,
 			Term:              2,
 			PrevLogEntry:      3,
 			PrevLogTerm:       1,
 			Entries:           []*raft.Log{entry},
 			LeaderCommitIndex: 3,
 		}},
-		{0, &raft.AppendEntriesRequest{RPCHeader: header, Term: 2}},
+		{0, &raft.AppendEntriesRequest{RPCHeader: testRaftHeader, Term: 2}},
 		{1, &raft.RequestVoteRequest{
-			RPCHeader:          header,
+			RPCHeader:          testRaftHeader,
 			Term:               2,
 			LastLogIndex:       4,
 			LastLogTerm:        1,
 			LeadershipTransfer: true,
 		}},
-		{2, &raft.InstallSnapshotRequest{RPCHeader: header, Term: 2, LastLogIndex: 9, Size: 5}},
-		{4, &raft.RequestPreVoteRequest{RPCHeader: header, Term: 2}},
-		{3, &raft.TimeoutNowRequest{RPCHeader: header}},
+		{2, &raft.InstallSnapshotRequest{RPCHeader: testRaftHeader, Term: 2, LastLogIndex: 9, Size: 5}},
+		{4, &raft.RequestPreVoteRequest{RPCHeader: testRaftHeader, Term: 2}},
+		{3, &raft.TimeoutNowRequest{RPCHeader: testRaftHeader}},
 	}
 	var sent bytes.Buffer
 	for _, r := range all {
-		sent.Write(request(t, r.kind, r.body))
+		sent.Write(encodeRaftRequest(t, r.kind, r.body))
 		if r.kind == 2 {
 			sent.WriteString("state")
 		}
 	}
-	s := New(conn{&sent, io.Discard})
+	s := newRaftStream(fakeRaftConn{&sent, io.Discard})
 	for _, r := range all {
 		got, snapshot, err := s.Next()
 		if a, ok := got.(*raft.AppendEntriesRequest); ok && len(a.Entries) == 1 {
@@ -80,23 +80,24 @@ func TestRequests(t *testing.T) {
 	}
 }
 
-// TestSizeLimits checks that oversized and malformed requests are rejected with bounded memory.
-func TestSizeLimits(t *testing.T) {
+// TestRaftStreamSizeLimits checks that oversized and malformed requests are rejected with bounded
+// memory.
+func TestRaftStreamSizeLimits(t *testing.T) {
 	tier.Long(t)
 	many := append([]byte{0, 0x81, 0xa7}, "Entries\xdd\x00\xff\xff\xff"...)
 	for what, sent := range map[string][]byte{
 		"16 million empty entries": append(many, bytes.Repeat([]byte{0x80}, 0xffffff)...),
-		"oversized snapshot":       request(t, 2, &raft.InstallSnapshotRequest{Size: MaxSnapshotSize + 1}),
-		"oversized entry": request(t, 0, &raft.AppendEntriesRequest{
-			Entries: []*raft.Log{{Data: make([]byte, MaxRequestSize)}},
+		"oversized snapshot":       encodeRaftRequest(t, 2, &raft.InstallSnapshotRequest{Size: maxRaftSnapshotSize + 1}),
+		"oversized entry": encodeRaftRequest(t, 0, &raft.AppendEntriesRequest{
+			Entries: []*raft.Log{{Data: make([]byte, maxRaftRequestSize)}},
 		}),
-		"negative snapshot size": request(t, 2, &raft.InstallSnapshotRequest{Size: -1}),
+		"negative snapshot size": encodeRaftRequest(t, 2, &raft.InstallSnapshotRequest{Size: -1}),
 		"HTTP request":           []byte("GET / HTTP/1.1"),
 		"deeply nested arrays":   append([]byte{0}, bytes.Repeat([]byte{0x91}, 1<<20)...),
 	} {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
-		if r, _, err := New(conn{bytes.NewReader(sent), io.Discard}).Next(); err == nil {
+		if r, _, err := newRaftStream(fakeRaftConn{bytes.NewReader(sent), io.Discard}).Next(); err == nil {
 			t.Errorf("Next(%s) = %.100v, want an error", what, r)
 		}
 		runtime.ReadMemStats(&after)
@@ -106,11 +107,11 @@ func TestSizeLimits(t *testing.T) {
 	}
 }
 
-func FuzzNext(f *testing.F) {
-	f.Add(request(f, 0, &raft.AppendEntriesRequest{RPCHeader: header, Entries: []*raft.Log{{Index: 1}}}))
+func FuzzRaftStream(f *testing.F) {
+	f.Add(encodeRaftRequest(f, 0, &raft.AppendEntriesRequest{RPCHeader: testRaftHeader, Entries: []*raft.Log{{Index: 1}}}))
 	f.Add([]byte(strings.Repeat("\x00", 9)))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		s := New(conn{bytes.NewReader(b), io.Discard})
+		s := newRaftStream(fakeRaftConn{bytes.NewReader(b), io.Discard})
 		for {
 			if _, _, err := s.Next(); err != nil {
 				return

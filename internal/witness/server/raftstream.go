@@ -1,6 +1,4 @@
-// Package raftwire implements the server side of the wire protocol of hashicorp/raft's network
-// transport, with limits on the memory that a request can consume.
-package raftwire
+package server
 
 import (
 	"bufio"
@@ -13,19 +11,20 @@ import (
 )
 
 const (
-	// MaxSnapshotSize is the maximum size of a snapshot, in bytes. It allows for a history of 32
+	// maxRaftSnapshotSize is the maximum size of a snapshot, in bytes. It allows for a history of 32
 	// configurations of the maximum size.
-	MaxSnapshotSize = 64 << 20
-	// MaxRequestSize is the maximum size of a request, in bytes. A leader sends up to a megabyte of
-	// entries, or a single larger entry. A leader of release 1c6c6ae sends the next 64 entries
+	maxRaftSnapshotSize = 64 << 20
+	// maxRaftRequestSize is the maximum size of a request, in bytes. A leader sends up to a megabyte
+	// of entries, or a single larger entry. A leader of release 1c6c6ae sends the next 64 entries
 	// regardless of their size.
-	MaxRequestSize = 32 << 20
-	// maxEntries is the maximum number of entries in one request. hashicorp/raft sends at most 64.
-	maxEntries = 1024
+	maxRaftRequestSize = 32 << 20
+	// maxRaftEntries is the maximum number of entries in one request. hashicorp/raft sends at most 64.
+	maxRaftEntries = 1024
 )
 
-// A Stream is the follower's end of a hashicorp/raft network transport connection.
-type Stream struct {
+// A raftStream is the follower's end of a hashicorp/raft network transport connection. It limits
+// the memory that a request can consume.
+type raftStream struct {
 	limit *io.LimitedReader // limits the remaining bytes of the current request
 	in    *bufio.Reader
 	out   *bufio.Writer
@@ -33,8 +32,8 @@ type Stream struct {
 	enc   *codec.Encoder
 }
 
-// New returns a Stream that reads requests from conn and writes responses to it.
-func New(conn io.ReadWriter) *Stream {
+// newRaftStream returns a raftStream that reads requests from conn and writes responses to it.
+func newRaftStream(conn io.ReadWriter) *raftStream {
 	limit := &io.LimitedReader{R: conn}
 	// Small buffers, because most connections sit idle in a pool.
 	in := bufio.NewReaderSize(limit, 1<<10)
@@ -43,13 +42,13 @@ func New(conn io.ReadWriter) *Stream {
 	// Use large chunks: the msgpack decoder grows its buffer in steps of this size, and copies an
 	// entry's data again at each step.
 	handle.MaxInitLen = 1 << 20
-	return &Stream{limit, in, out, codec.NewDecoder(in, handle), codec.NewEncoder(out, handle)}
+	return &raftStream{limit, in, out, codec.NewDecoder(in, handle), codec.NewEncoder(out, handle)}
 }
 
 // Next blocks until it has read the next request, and the snapshot data that follows an
 // InstallSnapshotRequest.
-func (s *Stream) Next() (request any, snapshot []byte, err error) {
-	s.limit.N = MaxRequestSize
+func (s *raftStream) Next() (request any, snapshot []byte, err error) {
+	s.limit.N = maxRaftRequestSize
 	kind, err := s.in.ReadByte()
 	if err != nil {
 		return nil, nil, err
@@ -71,8 +70,8 @@ func (s *Stream) Next() (request any, snapshot []byte, err error) {
 	}
 	err = s.dec.Decode(request)
 	if i, ok := request.(*raft.InstallSnapshotRequest); ok && err == nil {
-		if i.Size < 0 || i.Size > MaxSnapshotSize {
-			return nil, nil, fmt.Errorf("the snapshot has %d bytes, the maximum is %d", i.Size, MaxSnapshotSize)
+		if i.Size < 0 || i.Size > maxRaftSnapshotSize {
+			return nil, nil, fmt.Errorf("the snapshot has %d bytes, the maximum is %d", i.Size, maxRaftSnapshotSize)
 		}
 		s.limit.N = i.Size
 		snapshot, err = io.ReadAll(io.LimitReader(s.in, i.Size))
@@ -82,7 +81,7 @@ func (s *Stream) Next() (request any, snapshot []byte, err error) {
 
 // readAppendEntries decodes a raft.AppendEntriesRequest. It counts the entries before decoding
 // them, because an empty entry takes one byte on the wire but about a hundred in memory.
-func (s *Stream) readAppendEntries() (*raft.AppendEntriesRequest, error) {
+func (s *raftStream) readAppendEntries() (*raft.AppendEntriesRequest, error) {
 	var a struct {
 		raft.AppendEntriesRequest
 		Entries codec.Raw // shadows the embedded field to defer decoding
@@ -90,7 +89,7 @@ func (s *Stream) readAppendEntries() (*raft.AppendEntriesRequest, error) {
 	if err := s.dec.Decode(&a); err != nil {
 		if s.limit.N <= 0 {
 			err = fmt.Errorf("more than %d MB of entries in one request: install the same version of quorate on the hosts",
-				MaxRequestSize>>20)
+				maxRaftRequestSize>>20)
 		}
 		return nil, err
 	}
@@ -100,15 +99,15 @@ func (s *Stream) readAppendEntries() (*raft.AppendEntriesRequest, error) {
 	}
 	var count []struct{}
 	if err := codec.NewDecoderBytes(a.Entries, &codec.MsgpackHandle{}).Decode(&count); err != nil ||
-		len(count) > maxEntries {
-		return nil, errors.Join(fmt.Errorf("%d entries in one request, the maximum is %d", len(count), maxEntries), err)
+		len(count) > maxRaftEntries {
+		return nil, errors.Join(fmt.Errorf("%d entries in one request, the maximum is %d", len(count), maxRaftEntries), err)
 	}
 	return out, codec.NewDecoderBytes(a.Entries, &codec.MsgpackHandle{}).Decode(&out.Entries)
 }
 
 // Respond sends the reply to the last request: the text of rpcErr, if any, followed by the
 // response.
-func (s *Stream) Respond(response any, rpcErr error) error {
+func (s *raftStream) Respond(response any, rpcErr error) error {
 	text := ""
 	if rpcErr != nil {
 		text = rpcErr.Error()

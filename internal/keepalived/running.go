@@ -1,6 +1,4 @@
-// Package running finds the VIPs of keepalived processes on this host. It only reads /proc and the
-// configuration files that the processes were started with.
-package running
+package keepalived
 
 import (
 	"bytes"
@@ -15,13 +13,12 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
-
-	"github.com/quorate/quorate/internal/keepalived"
 )
 
-// Addresses returns the VIPs configured in the keepalived processes of this network namespace,
-// whether or not keepalived currently holds them.
-func Addresses() []netip.Addr { return addressesInProc("/proc") }
+// RunningAddresses returns the VIPs configured in the keepalived processes of this network
+// namespace, whether or not keepalived currently holds them. It only reads /proc and the
+// configuration files that the processes were started with.
+func RunningAddresses() []netip.Addr { return addressesInProc("/proc") }
 
 func addressesInProc(proc string) (out []netip.Addr) {
 	own, _ := os.Readlink(proc + "/thread-self/ns/net")
@@ -47,9 +44,9 @@ func addressesInProc(proc string) (out []netip.Addr) {
 		}
 		host, _ := os.Hostname() // keepalived's default config-id
 		file := cmp.Or(flagValue(args, "-f", "--use-file"), "/etc/keepalived/keepalived.conf")
-		source := keepalived.Source{Path: strings.TrimPrefix(file, "/")}
+		source := Source{Path: strings.TrimPrefix(file, "/")}
 		configID := cmp.Or(flagValue(args, "-i", "--config-id"), host)
-		out = append(out, keepalived.Addresses(regularFileFS(root), source, configID)...)
+		out = append(out, Addresses(regularFileFS(root), source, configID)...)
 	}
 	slices.SortFunc(out, netip.Addr.Compare)
 	return slices.Compact(out) // keepalived runs as two processes, so each VIP was found twice

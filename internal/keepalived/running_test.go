@@ -1,4 +1,4 @@
-package running
+package keepalived
 
 import (
 	"net/netip"
@@ -12,9 +12,9 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// TestAddresses checks that only keepalived processes in this network namespace are considered, and
-// that the configuration file named on the command line is read.
-func TestAddresses(t *testing.T) {
+// TestRunningAddresses checks that only keepalived processes in this network namespace are
+// considered, and that the configuration file named on the command line is read.
+func TestRunningAddresses(t *testing.T) {
 	proc := t.TempDir()
 	write := func(name, text string) {
 		t.Helper()
