@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/quorate/quorate/internal/keepalived/script"
+	"github.com/quorate/quorate/internal/config"
 )
 
 // This file finds the text of the command and scripts that a health check or hook runs. It matches
@@ -76,7 +76,7 @@ func shellText(argv []string) (text string, ok bool) {
 	if len(argv) >= 3 && argv[1] == "-c" && shellName.MatchString(path.Base(argv[0])) {
 		return argv[2], true
 	}
-	return script.ShellText(argv)
+	return config.ShellText(argv)
 }
 
 // isShellCommand reports whether argv passes a script to a shell.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
@@ -31,32 +32,11 @@ func (c Command) NeedsShell() bool {
 func (c Command) ExecArgs() []string {
 	switch {
 	case c.NeedsShell():
-		return shellArgs(c.Text)
+		return config.ShellArgs(c.Text)
 	case !strings.HasPrefix(c.Argv[0], "/"):
 		return append([]string{"/usr/bin/env"}, c.Argv...)
 	}
 	return c.Argv
-}
-
-// shellVariable is the environment variable in which shellArgs passes a command line to the shell.
-const shellVariable = "QUORATE_SCRIPT"
-
-// shellArgs returns an argument vector that runs text in /bin/sh. The text is not an argument of
-// the shell, where pgrep -f, pkill -f and ps would mistake the shell for the process in text.
-func shellArgs(text string) []string {
-	return []string{"/usr/bin/env", shellVariable + "=" + text, "/bin/sh", "-c", `eval "$` + shellVariable + `"`}
-}
-
-// ShellText returns the command line that argv runs, if ExecArgs or Chain wrapped it in a shell.
-func ShellText(argv []string) (text string, ok bool) {
-	if len(argv) < 2 {
-		return "", false
-	}
-	text = strings.TrimPrefix(argv[1], shellVariable+"=")
-	if !slices.Equal(argv, shellArgs(text)) {
-		return "", false
-	}
-	return text, true
 }
 
 var (
@@ -85,8 +65,8 @@ func (c Command) ProbeTarget() (tcp, process string) {
 // AppendArgs returns argv with additional arguments. For a command that is wrapped in a shell, it
 // appends them in quoted form to the command line.
 func AppendArgs(argv []string, more ...string) []string {
-	if text, ok := ShellText(argv); ok {
-		return shellArgs(text + " " + Quote(more))
+	if text, ok := config.ShellText(argv); ok {
+		return config.ShellArgs(text + " " + Quote(more))
 	}
 	return slices.Concat(argv, more)
 }
@@ -101,7 +81,7 @@ func Chain(argvs [][]string) []string {
 		return argvs[0]
 	}
 	lines := slicesx.Map(argvs, func(argv []string) string { return Quote(argv) + " || s=$?" })
-	return shellArgs("s=0; " + strings.Join(lines, "; ") + "; exit $s")
+	return config.ShellArgs("s=0; " + strings.Join(lines, "; ") + "; exit $s")
 }
 
 // shellWord matches a word that needs no quoting in a shell.

@@ -4,6 +4,8 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"github.com/quorate/quorate/internal/config"
 )
 
 // TestExecArgs checks that a shell runs the commands that were written for a shell, and no others.
@@ -32,7 +34,7 @@ func TestExecArgs(t *testing.T) {
 		}
 		argv := c.WithTrailingArgs().ExecArgs()
 		got := strings.Join(argv, "|")
-		if text, ok := ShellText(argv); ok {
+		if text, ok := config.ShellText(argv); ok {
 			got = "shell: " + text
 		}
 		if got != want {
