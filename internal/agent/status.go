@@ -2,10 +2,8 @@ package agent
 
 import (
 	"context"
-	"sync"
 	"time"
 
-	"github.com/quorate/quorate/internal/forecast"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/placement"
 )
@@ -22,19 +20,13 @@ func (a *Agent) statusInLoop() nodestatus.Status {
 	return s
 }
 
-// A sharedForecaster lets callers take turns, so that they use at most one processor, and each benefits
-// from the result of the one before.
-type sharedForecaster struct {
-	sync.Mutex
-	forecast.Forecaster
-}
-
-// StatusWithForecast is like Status, but lets describe add what the node's other components know, and
-// then adds the forecasts. The event loop only copies their inputs; the caller's goroutine computes them.
-func (a *Agent) StatusWithForecast(ctx context.Context, describe func(*nodestatus.Status)) (nodestatus.Status, error) {
+// StatusWithInputs is like Status, but also returns a copy of the inputs of placement at the same
+// moment, from which the caller can compute forecasts outside the event loop. The inputs are nil
+// with election: vrrp.
+func (a *Agent) StatusWithInputs(ctx context.Context) (nodestatus.Status, *placement.Inputs, error) {
 	type observation struct {
 		status nodestatus.Status
-		inputs *placement.Inputs // nil with election: vrrp
+		inputs *placement.Inputs
 	}
 	got, err := query(ctx, a, func() observation {
 		o := observation{status: a.statusInLoop()}
@@ -43,14 +35,5 @@ func (a *Agent) StatusWithForecast(ctx context.Context, describe func(*nodestatu
 		}
 		return o
 	})
-	if err != nil {
-		return got.status, err
-	}
-	describe(&got.status)
-	if got.inputs != nil {
-		a.forecaster.Lock()
-		defer a.forecaster.Unlock()
-		a.forecaster.Annotate(&got.status, got.inputs)
-	}
-	return got.status, nil
+	return got.status, got.inputs, err
 }

@@ -3,13 +3,16 @@ package daemon
 import (
 	"cmp"
 	"context"
+	"sync"
 
 	"github.com/quorate/quorate/internal/admin"
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/clock"
 	"github.com/quorate/quorate/internal/cluster"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/forecast"
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/placement"
 )
 
 // An apiBackend implements api.Agent. Most methods come from the embedded components, and Status
@@ -32,14 +35,30 @@ func (n *node) backend() apiBackend {
 	}
 }
 
-// status returns the agent's status, extended with information from the other components.
+// A sharedForecaster lets callers take turns, so that they use at most one processor, and each
+// benefits from the result of the one before.
+type sharedForecaster struct {
+	mu         sync.Mutex
+	forecaster forecast.Forecaster
+}
+
+func (f *sharedForecaster) annotate(s *nodestatus.Status, in *placement.Inputs) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.forecaster.Annotate(s, in)
+}
+
+// status returns the agent's status, extended with information from the other components and with
+// the forecasts.
 func (n *node) status(ctx context.Context) (nodestatus.Status, error) {
-	s, err := n.agent.StatusWithForecast(ctx, func(s *nodestatus.Status) {
-		s.Cluster = cmp.Or(s.Cluster, n.cfg.Cluster)
-		n.describe(s)
-	})
+	s, inputs, err := n.agent.StatusWithInputs(ctx)
 	if err != nil {
 		return s, err
+	}
+	s.Cluster = cmp.Or(s.Cluster, n.cfg.Cluster)
+	n.describe(&s)
+	if inputs != nil {
+		n.forecaster.annotate(&s, inputs)
 	}
 	s.AppendProblems(diagnose.DerivedProblems(s)...)
 	return s, nil

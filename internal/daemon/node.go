@@ -25,12 +25,13 @@ import (
 
 // A node holds the components that the daemon has in every mode.
 type node struct {
-	opt      Options
-	cfg      *config.Config // the configuration file as it was at startup
-	log      *slog.Logger
-	tag      string // distinguishes this cluster's fence and interfaces from those of other clusters
-	index    host.GroupIndex
-	services *checksAndHooks
+	opt        Options
+	cfg        *config.Config // the configuration file as it was at startup
+	log        *slog.Logger
+	tag        string // distinguishes this cluster's fence and interfaces from those of other clusters
+	index      host.GroupIndex
+	services   *checksAndHooks
+	forecaster sharedForecaster
 	// admin is what the operator commands see of this node. listenAPI completes it.
 	admin  *admin.Node
 	drills *admin.Drills

@@ -14,6 +14,7 @@ import (
 	"github.com/quorate/quorate/internal/cluster"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/doctor/drill"
+	"github.com/quorate/quorate/internal/forecast"
 	"github.com/quorate/quorate/internal/nodestatus"
 	linux "github.com/quorate/quorate/vipctl/kernel"
 )
@@ -67,7 +68,13 @@ func formWithDrills(t *testing.T, seed uint64) (*testCluster, map[*host]*admin.D
 		d.Member = h.proc.member
 		d.Agent = h.proc.member.Agent()
 		d.Status = func(ctx context.Context) (nodestatus.Status, error) {
-			return d.Agent.StatusWithForecast(ctx, d.Member.Describe)
+			s, inputs, err := d.Agent.StatusWithInputs(ctx)
+			if err != nil {
+				return s, err
+			}
+			d.Member.Describe(&s)
+			new(forecast.Forecaster).Annotate(&s, inputs)
+			return s, nil
 		}
 	}
 	return c, drills
