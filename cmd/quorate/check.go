@@ -15,7 +15,7 @@ import (
 	"github.com/quorate/quorate/internal/cli/checkreport"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
-	"github.com/quorate/quorate/internal/doctor/preflight"
+	"github.com/quorate/quorate/internal/preflight"
 	"github.com/quorate/quorate/internal/termui"
 	"github.com/quorate/quorate/internal/util/humanize"
 )

@@ -8,8 +8,8 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/doctor"
-	"github.com/quorate/quorate/internal/doctor/preflight"
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/preflight"
 )
 
 var errPreflightSlow = errors.New("the configuration and its programs could not be examined in time; " +

@@ -12,9 +12,9 @@ import (
 	"github.com/quorate/quorate/internal/doctor"
 	"github.com/quorate/quorate/internal/doctor/collect"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
-	"github.com/quorate/quorate/internal/doctor/preflight"
 	"github.com/quorate/quorate/internal/host/stale"
 	"github.com/quorate/quorate/internal/keepalived"
+	"github.com/quorate/quorate/internal/preflight"
 	"github.com/quorate/quorate/vipctl/kernel"
 )
 

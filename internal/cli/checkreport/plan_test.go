@@ -8,7 +8,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/quorate/quorate/internal/config"
-	"github.com/quorate/quorate/internal/doctor/preflight"
+	"github.com/quorate/quorate/internal/preflight"
 )
 
 // TestPlan compares the text of a plan with the expected output. Unused settings must not appear in

@@ -4,8 +4,8 @@ package checkreport
 
 import (
 	"github.com/quorate/quorate/internal/config"
-	"github.com/quorate/quorate/internal/doctor/preflight"
 	"github.com/quorate/quorate/internal/finding"
+	"github.com/quorate/quorate/internal/preflight"
 )
 
 // A Report is the JSON output of `quorate check`.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
-	"github.com/quorate/quorate/internal/doctor/preflight"
+	"github.com/quorate/quorate/internal/preflight"
 	"github.com/quorate/quorate/internal/token"
 	"github.com/quorate/quorate/tests/testutil/must"
 )

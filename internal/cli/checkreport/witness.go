@@ -8,7 +8,7 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/doctor"
-	"github.com/quorate/quorate/internal/doctor/preflight"
+	"github.com/quorate/quorate/internal/preflight"
 	"github.com/quorate/quorate/internal/util/humanize"
 )
 

@@ -16,7 +16,7 @@ import (
 	"github.com/quorate/quorate/election/peerlink"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
-	"github.com/quorate/quorate/internal/doctor/preflight"
+	"github.com/quorate/quorate/internal/preflight"
 	"github.com/quorate/quorate/internal/token"
 )
 
