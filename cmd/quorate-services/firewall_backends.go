@@ -32,9 +32,16 @@ const (
 // A portWatch connects the goroutines that keep hostPorts from passing for Services, guardIdlePorts
 // and watchConflicts, to the rest of the controller.
 type portWatch struct {
-	changed   syncx.Signal                   // a Service or its endpoints have changed
-	slices    atomic.Pointer[optionalCache]  // nil without the permission to read EndpointSlices
-	conflicts atomic.Pointer[[]portConflict] // on this host
+	changed   syncx.Signal                    // a Service or its endpoints have changed
+	slices    atomic.Pointer[optionalCache]   // nil without the permission to read EndpointSlices
+	conflicts atomic.Pointer[[]portConflict]  // on this host
+	shared    atomic.Pointer[backendSnapshot] // from guardIdlePorts to watchConflicts
+}
+
+// A backendSnapshot is a result of cachedBackends. Goroutines share it, so it must not be modified.
+type backendSnapshot struct {
+	backends portBackends
+	takenAt  time.Time
 }
 
 // notify reports that a Service or its endpoints have changed.
@@ -119,10 +126,28 @@ func (c *controller) cachedBackends() portBackends {
 	return newPortBackends(services, listCached[discoveryv1.EndpointSlice](cached), slicesx.Set(vips))
 }
 
-// onThisHost removes the ports of the VIPs that this host does not hold from backends, and returns it.
+// refreshBackends returns cachedBackends, and shares the result with recentBackends.
+func (c *controller) refreshBackends() portBackends {
+	s := &backendSnapshot{takenAt: time.Now()}
+	s.backends = c.cachedBackends()
+	c.portWatch.shared.Store(s)
+	return s.backends
+}
+
+// recentBackends returns a result of cachedBackends that is less than portWatchInterval old. It
+// usually spares a pass over all Services and EndpointSlices of the cluster.
+func (c *controller) recentBackends() portBackends {
+	if s := c.portWatch.shared.Load(); s != nil && time.Since(s.takenAt) < portWatchInterval {
+		return s.backends
+	}
+	return c.cachedBackends()
+}
+
+// onThisHost returns a copy of backends with only the ports of the VIPs that this host holds.
 func (c *controller) onThisHost(backends portBackends) portBackends {
 	local, err := hostAddrs()
 	c.logLimited("list the addresses of this host", err)
+	backends = maps.Clone(backends)
 	maps.DeleteFunc(backends, func(p vipPort, _ backend) bool { return !local[p.vip] })
 	return backends
 }

@@ -92,7 +92,7 @@ func (c *controller) watchConflicts(ctx context.Context) {
 	d := newConflictDetector(c.fetchBackends)
 	var nextScan time.Time
 	for range syncx.Ticks(ctx, portWatchInterval) {
-		backends := c.cachedBackends()
+		backends := c.recentBackends()
 		d.noteEndpoints(backends)
 		backends = c.onThisHost(backends)
 		start := time.Now()

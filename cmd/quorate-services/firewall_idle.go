@@ -44,7 +44,7 @@ type idleGuard struct {
 func (c *controller) guardIdlePorts(ctx context.Context) {
 	table := idleTable{nftable.New(nftables.TableFamilyINet, firewallTable)}
 	// Only the node that holds a VIP guards it, or one idle Service would make every node poll the API server.
-	localBackends := func() portBackends { return c.onThisHost(c.cachedBackends()) }
+	localBackends := func() portBackends { return c.onThisHost(c.refreshBackends()) }
 	g := &idleGuard{cached: localBackends, fetch: c.fetchBackends, write: table.write}
 	for syncx.Sleep(ctx, idleBatchDelay) {
 		if err := g.update(ctx); ctx.Err() == nil {

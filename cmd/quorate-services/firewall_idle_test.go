@@ -80,6 +80,30 @@ func TestPortIsServing(t *testing.T) {
 	}
 }
 
+func TestRecentBackends(t *testing.T) {
+	f := newFixture(t)
+	f.portWatch.slices.Store(f.endpointSlices)
+	svc := f.addService("web", 80)
+	svc.Spec.Ports[0].Protocol = corev1.ProtocolTCP
+	svc.Status.LoadBalancer.Ingress = toIngress([]netip.Addr{webPort.vip})
+	expect := func(situation string, want bool) {
+		t.Helper()
+		if _, got := f.recentBackends()[webPort]; got != want {
+			t.Errorf("%s: recentBackends has %v = %t, want %t", situation, webPort, got, want)
+		}
+	}
+	synctest.Test(t, func(*testing.T) {
+		expect("before the first refresh", true)
+		clear(f.onThisHost(f.refreshBackends()))
+		expect("after the guard has changed its copy", true)
+		svc.Status.LoadBalancer.Ingress = nil
+		time.Sleep(portWatchInterval - 1)
+		expect("within the interval after the VIP is gone", true)
+		time.Sleep(1)
+		expect("after the interval", false)
+	})
+}
+
 func TestIdleGuard(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		pod := netip.MustParseAddr("10.244.0.1")
