@@ -19,7 +19,6 @@ import (
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/protocol/feature"
 	"github.com/quorate/quorate/internal/util/syncx"
-	"github.com/quorate/quorate/internal/votes"
 )
 
 // A pod that is deleted and not replaced would leave a voter behind that never returns. Such a pod
