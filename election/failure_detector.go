@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/protocol"
 )
 
 // A FailureDetector tracks which nodes receive from which, using the node's own observations and
@@ -129,7 +130,7 @@ func (fd *FailureDetector) AllNodesReport(now Instant) []PeerContact {
 // appear unreachable, so the node must listen for a whole lease again before CanDeclareLost returns
 // true.
 func (fd *FailureDetector) Tick(now Instant) {
-	if late := now.Sub(fd.lastTick) - fd.renew; late > 2*fd.renew {
+	if fd.wasPaused(now) {
 		fd.RestartObservation(now)
 	}
 	fd.lastTick = now
@@ -140,6 +141,16 @@ func (fd *FailureDetector) Tick(now Instant) {
 			delete(fd.reports, id)
 		}
 	}
+}
+
+// pauseIntervals is the number of renewal intervals by which a tick must be late to indicate a
+// pause of the process.
+const pauseIntervals = 2
+
+// wasPaused reports whether the next tick is so late that the process must have been paused.
+func (fd *FailureDetector) wasPaused(now Instant) bool {
+	late := now.Sub(fd.lastTick) - fd.renew
+	return late > pauseIntervals*fd.renew
 }
 
 // peerRetention is how long an unreachable node stays in this node's reports.
@@ -157,7 +168,7 @@ func (fd *FailureDetector) RestartObservation(now Instant) {
 // CanDeclareLost reports whether this node has been listening without interruption for a whole
 // lease, and may therefore consider other nodes lost.
 func (fd *FailureDetector) CanDeclareLost(now Instant) bool {
-	return now.Sub(fd.listeningSince) >= fd.lease && now.Sub(fd.lastTick) <= 3*fd.renew
+	return now.Sub(fd.listeningSince) >= fd.lease && !fd.wasPaused(now)
 }
 
 // SilenceTimeout returns how long node id must be silent to count as unreachable: the lease that it
@@ -290,7 +301,7 @@ func (fd *FailureDetector) HasMajorityReports(now Instant, voters VoterSet) bool
 		if v == fd.self || !ok {
 			return v == fd.self
 		}
-		steady := now.Sub(r.continuousSince) > fd.renew*5/4
+		steady := now.Sub(r.continuousSince) > protocol.OverdueAfter(fd.renew)
 		return steady && fd.reportIsRecent(now, v) && !fd.reportIsOutdated(now, v, voters)
 	})
 }
@@ -309,7 +320,7 @@ func (fd *FailureDetector) leaderTimeout(leader fsm.InstanceID) time.Duration {
 }
 
 func (fd *FailureDetector) campaignLeadTime(leader fsm.InstanceID) time.Duration {
-	return min(fd.SilenceTimeout(leader)/5, CampaignHeadStart)
+	return protocol.CampaignLeadTime(fd.SilenceTimeout(leader), CampaignHeadStart)
 }
 
 // NextTimeout returns the next time at which a silence timeout expires: a currently reachable voter
@@ -336,6 +347,10 @@ func (fd *FailureDetector) NextTimeout(now Instant, leader fsm.InstanceID, voter
 	}
 	return next, found
 }
+
+// witnessCampaignLeases is how many leases after the other voters a witness campaigns. See
+// NextCampaign.
+const witnessCampaignLeases = 2
 
 // NextCampaign returns when this node should campaign to replace an unreachable leader, or false if
 // it should not campaign. The reachable voters campaign one after another, CampaignStagger apart,
@@ -366,7 +381,7 @@ func (fd *FailureDetector) NextCampaign(
 	witnessDelay := time.Duration(0)
 	isWitness := func(id fsm.InstanceID) bool { return witnesses != nil && witnesses(id) }
 	if isWitness(fd.self) {
-		witnessDelay = 2 * fd.lease
+		witnessDelay = witnessCampaignLeases * fd.lease
 	}
 	for _, id := range voters.Voters {
 		before := id.Compare(fd.self) < 0

@@ -120,12 +120,17 @@ func (m *LinkMeter) OnReceived(now Instant, r Renewal, self fsm.InstanceID, leas
 	}
 }
 
+// isolationLeases is the minimum distance, in leases, between two silences that count as separate
+// interruptions. It matters for a lease so long that lossHalfLife spans only a few renewals.
+const isolationLeases = 4
+
 // recordSilence excludes the current renewal from the estimates if it follows an interruption: a
 // silence of a lease, or an isolated one of half a lease. Heavy loss causes such silences too, but
 // repeatedly.
 func (s *sustainedLoss) recordSilence(now Instant, silence, lease time.Duration) {
-	if silence >= lease/2 {
-		isolated := now.Sub(s.lastSilence) >= max(lossHalfLife, 4*lease)
+	shortestPause := lease / 2 // a shorter silence is ordinary loss
+	if silence >= shortestPause {
+		isolated := now.Sub(s.lastSilence) >= max(lossHalfLife, isolationLeases*lease)
 		if isolated || silence >= lease {
 			s.ignoreUntil = now.Add(lease / 2) // by then the paused node has read its queue
 		}
@@ -158,14 +163,22 @@ func (m *LinkMeter) SustainedQuality() (LinkQuality, bool) {
 	return LinkQuality{LossOut: m.sustained.out.fraction(), LossIn: m.sustained.in.fraction(), RTT: m.rtt}, m.measured
 }
 
+const (
+	// rttOutlierFactor is the ratio to the smoothed round-trip time from which a sample is not
+	// averaged as it is: a short one replaces the estimate, and a long one is capped.
+	rttOutlierFactor = 2
+	// rttSmoothing is the inverse of the weight of a new sample, as in TCP (RFC 6298).
+	rttSmoothing = 8
+)
+
 // SmoothRTT adds a sample to a smoothed round-trip time, which is zero before the first sample. A
 // long sample has a limited effect, because it may be caused by a pause of either node.
 func SmoothRTT(rtt, sample time.Duration) time.Duration {
 	sample = max(sample, time.Microsecond)
-	if rtt == 0 || sample < rtt/2 {
+	if rtt == 0 || sample < rtt/rttOutlierFactor {
 		return sample
 	}
-	return rtt + (min(sample, 2*rtt)-rtt)/8
+	return rtt + (min(sample, rttOutlierFactor*rtt)-rtt)/rttSmoothing
 }
 
 func microseconds(at Instant) uint32 { return uint32(at / Instant(time.Microsecond)) }

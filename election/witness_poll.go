@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/protocol"
 )
 
 // A shared witness (one process that votes in many clusters) uses a long lease, and the nodes
@@ -26,7 +27,7 @@ func (fd *FailureDetector) MarkWitnessReport(from fsm.InstanceID) {
 // witness. The delay is only slightly longer than a renewal interval: when the link between the
 // leader and another host fails, that host must learn from the witness that the leader is still
 // polling, before it starts an election.
-func (fd *FailureDetector) WitnessPollDelay() time.Duration { return fd.renew * 5 / 4 }
+func (fd *FailureDetector) WitnessPollDelay() time.Duration { return protocol.OverdueAfter(fd.renew) }
 
 // Isolated reports whether this node has been listening for at least one lease period and does not
 // receive from a majority of the voters. The other nodes conclude the same from this node's

@@ -97,6 +97,10 @@ func (a *Agent) runCommand(ctx context.Context, validate func() (fsm.Command, er
 // about the cluster for that result to be reliable.
 var errUndecided = errors.New("this node has not synchronized with the cluster yet")
 
+// validationsPerRenewal is how often per renewal interval an undecided command is validated again,
+// so that it proceeds soon after the awaited renewal has arrived.
+const validationsPerRenewal = 16
+
 // validateWhenReady runs validate in the event loop, retrying until this node has enough
 // information for the result to be reliable. See leader.Controller.CanDecide.
 func validateWhenReady(ctx context.Context, a *Agent, validate func() (fsm.Command, error)) (fsm.Command, error) {
@@ -112,7 +116,7 @@ func validateWhenReady(ctx context.Context, a *Agent, validate func() (fsm.Comma
 		if !errors.Is(err, errUndecided) {
 			return cmd, err
 		}
-		if !syncx.Sleep(ctx, a.cfg.Core.RenewInterval/16) {
+		if !syncx.Sleep(ctx, a.cfg.Core.RenewInterval/validationsPerRenewal) {
 			return fsm.Command{}, ctx.Err()
 		}
 	}

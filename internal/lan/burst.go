@@ -84,10 +84,19 @@ type suspicion struct {
 
 type reportTimes struct{ sent, received election.Instant }
 
+const (
+	// roundsPerLease makes a verdict take about a fifth of the lease.
+	roundsPerLease = 60
+	// minRound leaves a busy peer time to reply.
+	minRound = 8 * time.Millisecond
+	// maxRound keeps the verdict fast if the lease is long.
+	maxRound = 25 * time.Millisecond
+)
+
 // interval returns the length of a round. A verdict takes about 12 rounds, and all nodes
 // together broadcast at most 1,000 frames per second.
 func (b *burstTest) interval() time.Duration {
-	byLease := min(max(b.lease/60, 8*time.Millisecond), 25*time.Millisecond)
+	byLease := min(max(b.lease/roundsPerLease, minRound), maxRound)
 	return max(byLease, time.Duration(len(b.nodes))*time.Millisecond)
 }
 

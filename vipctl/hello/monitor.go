@@ -33,6 +33,8 @@ const (
 	// MaxEarlySend is how far ahead of schedule Step may send a hello, to save a wakeup if the
 	// process is already running.
 	MaxEarlySend = Interval / 10
+	// overdueAfter is how long after a peer's hello the next one is overdue. It allows for jitter.
+	overdueAfter = Interval + Interval/20
 	// peerListTTL is how long a peer stays listed in this node's hellos after its own last hello
 	// arrived. It allows for an occasional lost hello.
 	peerListTTL = 1600 * time.Millisecond
@@ -230,7 +232,7 @@ func (lm *LANMonitor) Step(now election.Instant) (actions Actions) {
 	}
 	// Schedule a wakeup for the timeouts only once the peers' hellos are overdue. Until then, the
 	// next hello is expected before any timeout can expire.
-	if elapsed > Interval+Interval/20 {
+	if elapsed > overdueAfter {
 		timeouts := []election.Instant{
 			last.Add(probeAfter),
 			last.Add(unconfirmedAfter),

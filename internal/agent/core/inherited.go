@@ -18,16 +18,17 @@ type InheritedAddr struct {
 	ClosedBy election.Instant
 }
 
-// failoverMargin is how much of the lease must remain after a daemon restart for the other nodes
-// not to notice the restart. With less left, they might start a Raft election because of the
+// minLeaseAfterRestart is how much of the lease must remain after a daemon restart for the other
+// nodes not to notice the restart. With less left, they might start a Raft election because of the
 // missing renewals.
-const failoverMargin = 150*time.Millisecond + election.CampaignHeadStart
+const minLeaseAfterRestart = 150*time.Millisecond + election.CampaignHeadStart
 
 // RestartUnnoticed reports whether the daemon restarted so quickly that the other nodes still
 // consider it alive. That is so if the last lease of its previous run has enough time left, because
 // they do not start a failover before that lease ends.
 func RestartUnnoticed(inherited []InheritedAddr, now election.Instant) bool {
-	return slices.ContainsFunc(inherited, func(a InheritedAddr) bool { return a.Until.Sub(now) >= failoverMargin })
+	hasEnoughLeft := func(a InheritedAddr) bool { return a.Until.Sub(now) >= minLeaseAfterRestart }
+	return slices.ContainsFunc(inherited, hasEnoughLeft)
 }
 
 // InheritedInPlace reports whether the daemon's previous run left every address in addrs on the

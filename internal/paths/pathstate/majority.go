@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/protocol"
 )
 
 // With one network, a node that reaches no majority of the voters loses its leases. With two it keeps
@@ -84,7 +85,7 @@ type network struct {
 }
 
 func (net *network) isDegraded(now election.Instant) bool {
-	return net.downAt != 0 && now.Sub(net.downAt) < 2*TickInterval
+	return net.downAt != 0 && now.Sub(net.downAt) < tickObservationTTL
 }
 
 // A lead is a period in which a peer kept reaching a majority, and this node did not.
@@ -238,7 +239,7 @@ func (n *Networks) updateMajority(net *network) {
 
 // missedAt returns the time by which this node would have reached a majority again on a working network.
 func (n *Networks) missedAt(net *network) election.Instant {
-	return max(net.majorityAt, net.watchedSince).Add(n.interval * 5 / 4)
+	return max(net.majorityAt, net.watchedSince).Add(protocol.OverdueAfter(n.interval))
 }
 
 // maxGap returns the longest time between two samples of a node that keeps its majority. It allows for
@@ -300,7 +301,8 @@ func (n *Networks) reach(now election.Instant, net, other *network) Reach {
 	// If this node's own port has failed, its last contacts with all voters lie within one renewal or tick.
 	// After a start, the peers need as long to report that they do not receive from it.
 	outlastedBy := net.majorityAt.Sub(max(net.downContactAt, net.watchedSince))
-	r.HasMajority = r.Degraded && now.Sub(net.majorityAt) < n.maxGap() && outlastedBy > min(n.renew*5/4, confirmTime)
+	contactSpread := min(protocol.OverdueAfter(n.renew), confirmTime)
+	r.HasMajority = r.Degraded && now.Sub(net.majorityAt) < n.maxGap() && outlastedBy > contactSpread
 	r.NeedsPolling = r.Degraded && net.singlePathAt != 0 && now.Sub(net.singlePathAt) < peerRetention
 	r.CanBeOutvoted = n.voters.MajorityMatches(func(id fsm.InstanceID) bool { return net.contactAt[id] != 0 })
 	if !r.Degraded && other.majorityAt <= n.missedAt(net) {

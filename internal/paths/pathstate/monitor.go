@@ -67,7 +67,8 @@ func (m *monitor) observe(now election.Instant, on Path, stamp election.Timestam
 		m.newestAt = now
 	}
 	if stamp.At > m.paths[on].newest {
-		m.late[on] = now.Sub(m.newestAt) > lease/2
+		maxDelay := lease / 2 // behind the other path; a later copy is of little use for a lease
+		m.late[on] = now.Sub(m.newestAt) > maxDelay
 	}
 	m.paths[on].deliver(stamp.At)
 	if !isNew || !m.confirmed {

@@ -54,6 +54,12 @@ const (
 	lastResortDelay = 250 * time.Millisecond
 	// reportTTL is how long a peer's report of a failure holds. The peer repeats it on every tick.
 	reportTTL = 4 * TickInterval
+	// tickObservationTTL is how long an observation holds that is repeated on every tick. It
+	// outlasts one late tick.
+	tickObservationTTL = 2 * TickInterval
+	// maxLagLease limits the lease from which the tolerated lag of a path is derived. Raft's
+	// timeouts stop growing with the lease, so the tolerated lag must stop too.
+	maxLagLease = 4 * TickInterval
 	// silentAfter is how long a datagram counts as evidence that its sender is running.
 	silentAfter = 3 * time.Second
 	// ticksPerSilentQuery reduces the rate of queries to a peer that is not running.
@@ -128,8 +134,7 @@ func (p *Peer) receive(now election.Instant, on Path, stamp election.Timestamp) 
 		p.heardUntil = now.Add(silentAfter)
 	}
 	wasConfirmed := p.inbound.confirmed
-	// Raft's timeouts stop growing with the lease, so the tolerated lag must stop too.
-	delay := p.inbound.observe(now, on, stamp, min(p.lease, 4*TickInterval))
+	delay := p.inbound.observe(now, on, stamp, min(p.lease, maxLagLease))
 	a := p.conclude(now)
 	a.ExpireAfter = delay
 	a.Recovered[Second] = a.Recovered[Second] || !wasConfirmed && p.inbound.confirmed
@@ -153,7 +158,7 @@ func (p *Peer) OnReport(now election.Instant, on Path, r Report) Actions {
 	needsReply := r.Query && p.inbound.isNew(r.Stamp)
 	a := p.receive(now, on, r.Stamp)
 	if p.sparse && r.Received != [2]election.Instant{} { // released nodes do not report it
-		p.exactUntil = now.Add(2 * TickInterval)
+		p.exactUntil = now.Add(tickObservationTTL)
 	}
 	if p.hasRecentEcho(now, r) {
 		p.recordContact(now, on)

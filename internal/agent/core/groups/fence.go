@@ -57,8 +57,10 @@ func (f *groupFence) rewriteDeadlineIfDue(addrs []vipctl.Address) {
 
 func (f *groupFence) nextRewriteAt() election.Instant {
 	writtenAt := f.writtenAt
+	minInterval := f.shared.Lease / 5 // limits the writes if the renewal interval is short
 	// With many groups, replies are often a little late, and rewriting all deadlines delays them more.
-	replyOverdue := max(f.shared.Lease/5, f.shared.RenewInterval*5/4) + f.shared.PassCost(len(f.groups.table.byName))
+	replyOverdue := max(minInterval, f.shared.RenewalOverdue()) + f.shared.PassCost(len(f.groups.table.byName))
 	remaining := f.lifecycle.deadline.Sub(writtenAt)
-	return writtenAt.Add(min(replyOverdue, remaining*4/5))
+	surelyOpen := remaining * 4 / 5 // the fence can close up to a fifth early
+	return writtenAt.Add(min(replyOverdue, surelyOpen))
 }

@@ -149,10 +149,11 @@ func nodeMayHoldUnconfirmed(s *core.NodeState) bool { return !s.IsSelfRemoved() 
 // extension waits until two consecutive renewals have gone unanswered. Later ones need not wait
 // that long.
 func (l *groupLease) unconfirmedExtensionAt() election.Instant {
+	replyWait := l.shared.RenewInterval / 2 // time for a renewal to be answered
 	if l.unconfirmedSince != 0 {
-		return l.lifecycle.deadline.Add(l.shared.RenewInterval/2 - l.shared.Lease)
+		return l.lifecycle.deadline.Add(replyWait - l.shared.Lease)
 	}
-	return l.lifecycle.deadline.Add(-l.shared.RenewInterval / 2)
+	return l.lifecycle.deadline.Add(-replyWait)
 }
 
 // markUnconfirmed records that the group is held without a majority confirming its lease. It logs

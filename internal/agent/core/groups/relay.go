@@ -213,6 +213,7 @@ func (r *relay) advance() {
 	}
 	if r.shared.Now >= r.kept.nextPollAt {
 		r.shared.Emit(core.PollRelay{Group: r.name, Addrs: r.kept.addrs})
+		// Poll often just after the move, when a lost keepalive matters most, and then back off.
 		delay := max(firstRelayPollDelay, 2*r.shared.Since(r.lifecycle.since))
 		r.kept.nextPollAt = r.shared.Now.Add(min(relayPollInterval, delay))
 	}
@@ -228,7 +229,7 @@ func (r *relay) mayBeInterrupted() bool {
 	case r.shared.Since(r.kept.startedAt) <= maxRelayGap:
 		return false
 	}
-	silence := max(maxRelayGap, 2*r.shared.RenewInterval)
+	silence := max(maxRelayGap, r.shared.RenewalMissed())
 	return !slices.ContainsFunc(r.shared.Nodes(), func(n fsm.Node) bool {
 		return n.ID != r.shared.Self.ID && r.shared.Detector.ReceivedWithin(r.shared.Now, n.ID, silence)
 	})

@@ -43,6 +43,10 @@ func (r *relay) forLostOwner() (wait time.Duration, needed bool) {
 	return 0, needed
 }
 
+// defaultRelayWait is a lower bound for how long the host waits for a keepalive of the previous
+// owner if core.RelayToPrevious.Wait is zero.
+const defaultRelayWait = 2 * relayPollInterval
+
 // forwardToPreviousOwner makes the host relay a previous owner's connections of addrs, if there might be any.
 func (r *relay) forwardToPreviousOwner(addrs []vipctl.Address) {
 	wait, needed := r.forLostOwner()
@@ -54,7 +58,7 @@ func (r *relay) forwardToPreviousOwner(addrs []vipctl.Address) {
 			previous = source.Node
 		}
 		needed = true
-		if wait < 2*relayPollInterval {
+		if wait < defaultRelayWait {
 			wait = 0 // the default leaves that owner enough time for its next keepalive
 		}
 	}
@@ -125,13 +129,17 @@ func (r *relay) isHiddenByFence() bool {
 	return r.shared.IsFenced() && !r.groups.isFenceMissing() && !r.canSendWithoutLease()
 }
 
+// pauseAllowance is for how many periods of keep_connections_on_failover a silent previous owner
+// still counts as alive. The silence can be due to a pause of this node.
+const pauseAllowance = 2
+
 // isUsedBy reports whether another previous owner might still have connections of the group. Its
 // last report can be as old as this node's pause.
 func (r *relay) isUsedBy(o previousOwner) bool {
 	if o.Node == r.shared.Self.ID || r.shared.Since(o.learnedAt) >= r.def.KeepFor {
 		return false
 	}
-	alive := r.shared.Detector.ReceivedWithin(r.shared.Now, o.Node, 2*r.def.KeepOnFailover)
+	alive := r.shared.Detector.ReceivedWithin(r.shared.Now, o.Node, pauseAllowance*r.def.KeepOnFailover)
 	return alive && r.peerKeepsConnections(o.Node)
 }
 

@@ -85,15 +85,15 @@ func (s *serviceStart) stopOutcomeOn(id fsm.InstanceID, ownedRecently bool) (_ f
 	peer := s.shared.Peer(id)
 	report := peer.Groups[s.name]
 	waited := s.shared.Since(s.since)
-	silence := s.shared.Detector.SilenceTimeout(id)
+	longSilence := s.shared.LongSilence(id)
 	// A report that the service has stopped is final if the peer can no longer start it. That is so
 	// if the peer knew of this assignment, or sent the report while this node had the lease.
-	isFinal := peer.Applied >= s.lifecycle.epoch || peer.ReportedAt >= s.since.Add(2*silence)
+	isFinal := peer.Applied >= s.lifecycle.epoch || peer.ReportedAt >= s.since.Add(longSilence)
 	stopped := isFinal && !report.Service.HasYetToStop()
 	_, lost := s.shared.Detector.Lost(s.shared.Now, id, s.shared.VoterLog.Last)
 	lost = lost && s.shared.CanDetectFailures(s.shared.Now)
 	switch {
-	case !lost && report.Service.HasYetToStop() && s.shared.Since(report.ReceivedAt) < 2*silence:
+	case !lost && report.Service.HasYetToStop() && s.shared.Since(report.ReceivedAt) < longSilence:
 		return 0, false // the peer's own timeouts limit this wait
 	case !ownedRecently:
 		return 0, true
@@ -108,7 +108,7 @@ func (s *serviceStart) stopOutcomeOn(id fsm.InstanceID, ownedRecently bool) (_ f
 	case lost:
 		return fsm.StopNodeLost, true
 	}
-	return fsm.StopUnconfirmed, waited >= s.maxStopTime()+2*silence
+	return fsm.StopUnconfirmed, waited >= s.maxStopTime()+longSilence
 }
 
 // maxStopTime returns how long a node can need to stop the service. A start hook that is running

@@ -54,10 +54,10 @@ type Tick struct {
 func (r *Recorder) OnTick(tick Tick) {
 	now := r.shared.Now
 	log := &r.interruptions
-	threshold := r.shared.Lease / 2
+	threshold := r.shared.Lease / 2 // a shorter interruption cannot explain an expired lease
 	if late := now.Sub(tick.Due); tick.Due.Sub(r.shared.StartedAt) > core.StartupGrace {
 		log.addPause(pause{now, late})
-		if late > threshold/2 {
+		if late > r.shared.ReportedPauseLag() {
 			// The pause began at some point in the renewal interval before the tick was due.
 			length := late + r.shared.RenewInterval/2
 			log.add(now.Add(-length), now, fsm.LapseCause{Kind: fsm.CausePaused, For: length})

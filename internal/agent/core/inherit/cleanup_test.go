@@ -188,8 +188,8 @@ func TestRestartUnnoticed(t *testing.T) {
 	}{
 		{nil, 0, false},
 		{inherited, 0, true},
-		{inherited, 2*time.Second - failoverMargin, true},
-		{inherited, 2*time.Second - failoverMargin + 1, false},
+		{inherited, 2*time.Second - minLeaseAfterRestart, true},
+		{inherited, 2*time.Second - minLeaseAfterRestart + 1, false},
 		{inherited, 3 * time.Second, false},
 	} {
 		if got := RestartUnnoticed(tt.inherited, election.Instant(tt.now)); got != tt.want {
@@ -199,7 +199,7 @@ func TestRestartUnnoticed(t *testing.T) {
 }
 
 const (
-	failoverMargin       = 200 * time.Millisecond
+	minLeaseAfterRestart = 200 * time.Millisecond
 	cleanupRetryInterval = time.Second
 )
 

@@ -88,6 +88,10 @@ func (a *admission) recordOpened(id fsm.InstanceID) {
 	a.progressed = true
 }
 
+// calmBackoffs is how many backoff periods must pass without overload before the backoff is halved,
+// so that it shrinks more slowly than it grows.
+const calmBackoffs = 2
+
 // Tick adapts to the load of the nodes: it adjusts how many new groups are brought up at once, and
 // how long they wait after an overload. It is called once per renewal interval.
 func (a *admission) Tick() {
@@ -96,7 +100,7 @@ func (a *admission) Tick() {
 		a.window = max(a.window/2, minWindow)
 		a.backoff = pace.Backoff{First: min(a.shared.Lease, maxBackoff), Max: maxBackoff}.Next(a.backoff)
 		a.backoffUntil = a.shared.Now.Add(a.backoff)
-	case a.shared.Since(a.backoffUntil) > 2*a.backoff:
+	case a.shared.Since(a.backoffUntil) > calmBackoffs*a.backoff:
 		a.backoff = a.backoff / 2
 		a.backoffUntil = a.shared.Now
 		a.admitInterval = maxBackoff
@@ -104,14 +108,19 @@ func (a *admission) Tick() {
 	a.lastTick = a.shared.Now
 }
 
+// overloadSilence returns the silence of a node that indicates overload. It is longer than one lost
+// renewal explains, and short enough for the leader to react before the node's lease expires.
+func (a *admission) overloadSilence(id fsm.InstanceID) time.Duration {
+	return a.shared.Detector.SilenceTimeout(id) * 2 / 3
+}
+
 // isOverloaded reports whether this node's own tick is late, or a renewal of a live node is
 // overdue. A live node from which nothing arrives at all does not count: that indicates a network
 // partition, which may last.
 func (a *admission) isOverloaded() bool {
-	return a.shared.Since(a.lastTick) > a.shared.RenewInterval*5/4 || a.shared.AnyOtherNode(func(n fsm.Node) bool {
+	return a.shared.Since(a.lastTick) > a.shared.OverloadTickGap() || a.shared.AnyOtherNode(func(n fsm.Node) bool {
 		gap := a.shared.Detector.SinceLastDatagram(a.shared.Now, n.ID)
-		lease := a.shared.Detector.SilenceTimeout(n.ID)
-		return gap >= lease*2/3 && gap < 2*lease && a.shared.IsAlive(n.ID)
+		return gap >= a.overloadSilence(n.ID) && gap < a.shared.LongSilence(n.ID) && a.shared.IsAlive(n.ID)
 	})
 }
 

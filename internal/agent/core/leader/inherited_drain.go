@@ -56,7 +56,7 @@ func lastEvent(events []*fsm.Event, match func(*fsm.Event) bool) int {
 
 // proposeInheritedDrain drains n, unless such a proposal may still be pending.
 func (m *membership) proposeInheritedDrain(n fsm.Node) {
-	if m.lastDrain != 0 && m.shared.Since(m.lastDrain) < proposalTimeout {
+	if m.lastDrain != 0 && m.shared.Since(m.lastDrain) < core.ProposalTimeout {
 		return
 	}
 	m.lastDrain = m.shared.Now

@@ -36,6 +36,10 @@ func (c *Controller) Observe() *placement.Inputs {
 	return in
 }
 
+// twoProbesTime returns an upper bound for the time in which a stranded host with the given lease
+// sends two probes, including the delay of a shared witness's report.
+func twoProbesTime(lease time.Duration) time.Duration { return 4*lease + 3*time.Second }
+
 // isSeenElsewhere reports whether other voters have recently received from a node, well after its last
 // datagram to this node. Such a node is running even if it looks lost: it may still vote for those voters,
 // or be stranded and between two probes (lease/stranded.go).
@@ -44,8 +48,7 @@ func (c *Controller) isSeenElsewhere(id fsm.InstanceID) bool {
 	if !s.IsUnreachable(s.Now, id) {
 		return false
 	}
-	lease := s.Detector.SilenceTimeout(id)
-	twoProbes := 4*lease + 3*time.Second // including the delay of a shared witness's report
+	twoProbes := twoProbesTime(s.Detector.SilenceTimeout(id))
 	// If the node has failed, the others' last contact is as old as this node's.
 	within := min(twoProbes, s.Detector.SinceLastDatagram(s.Now, id)-twoProbes)
 	return slices.ContainsFunc(s.VoterLog.Last.Voters, func(voter fsm.InstanceID) bool {

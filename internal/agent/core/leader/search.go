@@ -100,6 +100,10 @@ func (s *leaderSearch) Tick() {
 	s.shared.Emit(core.RequestCampaign{Node: fsm.Node{ID: id, Name: id.Short()}})
 }
 
+// searchDelayDivisor is the ratio of the time without a leader to the pause between two requests.
+// The number of campaigns then grows only with the logarithm of that time.
+const searchDelayDivisor = 16
+
 // retryDelay returns the pause between a request that caused no election, for example because a firewall
 // blocks TCP, and the next one to f. It is short until each follower has been asked once. Then it grows
 // with the time waited, because each campaign raises this node's own term.
@@ -107,7 +111,7 @@ func (s *leaderSearch) retryDelay(f *follower) time.Duration {
 	if f.askedAt == 0 {
 		return time.Second
 	}
-	return max(leaderSearchDelay, s.shared.Since(f.since)/16)
+	return max(leaderSearchDelay, s.shared.Since(f.since)/searchDelayDivisor)
 }
 
 // nextFollower returns the follower that was asked longest ago, of those that can help, or nil.

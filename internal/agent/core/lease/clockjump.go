@@ -82,12 +82,15 @@ func (m *jumpMeter) recordRoundTrip(d time.Duration) {
 	m.windows[0].roundTrip = max(m.windows[0].roundTrip, d)
 }
 
+// jumpMemoryLeases is for how many leases after its start a window counts towards a jump.
+const jumpMemoryLeases = 2
+
 // jump returns how far the peer's clock has jumped ahead within the last one to two leases.
 func (m *jumpMeter) jump(now election.Instant, lease time.Duration) time.Duration {
 	var rise, roundTrip time.Duration
 	for _, w := range m.windows {
 		roundTrip = max(roundTrip, w.roundTrip)
-		if now.Sub(w.start) < 2*lease {
+		if now.Sub(w.start) < jumpMemoryLeases*lease {
 			rise += w.rise
 		}
 	}
@@ -113,6 +116,10 @@ type ClockJump struct {
 // is about three times as long, or more.
 func (m *Manager) minClockJump() time.Duration { return m.shared.Lease / 4 }
 
+// minJumpGrowth returns by how much a reported jump must grow to be reported again. Later renewals
+// can reveal more of the same pause, but their jitter is not worth reporting.
+func (m *Manager) minJumpGrowth() time.Duration { return m.minClockJump() / 8 }
+
 // CompareClocks examines the stamp of a renewal that AcceptRenewal has accepted. It must be called
 // before OnPeerRenewal.
 func (m *Manager) CompareClocks(r election.Renewal) (jump ClockJump) {
@@ -127,9 +134,8 @@ func (m *Manager) CompareClocks(r election.Renewal) (jump ClockJump) {
 		return jump
 	}
 	jump.Suspected = true
-	// Later renewals can reveal more of the same pause. Their jitter is not worth reporting.
 	agreed := m.agreedClockJump()
-	if agreed >= m.minClockJump() && agreed-m.reportedJump >= m.minClockJump()/8 {
+	if agreed >= m.minClockJump() && agreed-m.reportedJump >= m.minJumpGrowth() {
 		jump.Lost = agreed - m.reportedJump
 		m.reportedJump = agreed
 	}
@@ -159,7 +165,8 @@ func (m *Manager) agreedClockJump() time.Duration {
 // pause only at this node's next regular renewal.
 func (m *Manager) showClockAfterPause(id fsm.InstanceID, p *peerPath) {
 	silence := m.shared.Since(p.meter.LastReceived())
-	if silence >= m.shared.Lease && p.jumps.hasFallenBehind(max(m.minClockJump(), silence/2)) {
+	minLag := max(m.minClockJump(), silence/2) // the clock must have missed most of the silence
+	if silence >= m.shared.Lease && p.jumps.hasFallenBehind(minLag) {
 		p.needsStamp = true
 	}
 }

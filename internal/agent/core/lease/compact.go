@@ -116,7 +116,7 @@ func (m *Manager) peerHasList(id fsm.InstanceID, digest election.Digest) bool {
 		return false
 	}
 	return cached.assumed ||
-		m.shared.Since(cached.repliedTo) <= 2*m.shared.RenewInterval && m.shared.Peer(id).Health.VoterReady
+		m.shared.Since(cached.repliedTo) <= m.shared.RenewalMissed() && m.shared.Peer(id).Health.VoterReady
 }
 
 // RequestFullList answers a renewal that carries only the digest of a group list which this node

@@ -14,7 +14,7 @@ func (m *Manager) MajorityLoss(at election.Instant) float64 {
 			return 0, true
 		}
 		p := m.retransmit.paths[id]
-		if p == nil || at.Sub(p.lastMutualContact()) >= 2*m.shared.Detector.SilenceTimeout(id) {
+		if p == nil || at.Sub(p.lastMutualContact()) >= m.shared.LongSilence(id) {
 			return 0, false
 		}
 		q, _ := p.meter.Quality()

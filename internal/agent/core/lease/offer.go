@@ -58,11 +58,15 @@ func (m *Manager) updateOffer(groups []election.GroupState) {
 	}
 }
 
+// leaderOfferLeases is the leader's offerDelay in leases: one for the other host's own delay, one
+// for that host to look lost, and one to spare.
+const leaderOfferLeases = 3
+
 // offerDelay returns how long a reason for an offer must last. Simultaneous offers would cancel each
 // other, so the leader waits until an offer of the other host would have made that host look lost.
 func (m *Manager) offerDelay() time.Duration {
 	if m.shared.Leader.Self {
-		return 3 * m.shared.Lease
+		return leaderOfferLeases * m.shared.Lease
 	}
 	return m.shared.Lease
 }

@@ -23,6 +23,10 @@ func (c *peerClock) update(now election.Instant, stamp election.Timestamp) {
 	}
 }
 
+// maxFallDivisor is the ratio of the renewal interval to the most that the reference offset of a
+// peer's clock falls per tick.
+const maxFallDivisor = 8
+
 // MeasureClockJump returns by how much the peers' clocks have jumped ahead since the last tick. It
 // takes the smallest jump, because a stopped clock shows in the renewals of every peer, whereas one
 // delayed datagram does not.
@@ -37,7 +41,7 @@ func (m *Manager) MeasureClockJump() time.Duration {
 			}
 			// Follow a falling offset slowly: that is enough for drift, and ignores a late
 			// datagram.
-			c.atTick = max(c.offset, c.atTick-m.shared.RenewInterval/8)
+			c.atTick = max(c.offset, c.atTick-m.shared.RenewInterval/maxFallDivisor)
 			c.updated = false
 		}
 	}

@@ -33,7 +33,8 @@ func (l *renewalLimiter) recordSend(s *core.NodeState, groups int, isRetransmit 
 	if isRetransmit && !l.isCostly {
 		return
 	}
-	usual := min(time.Duration(groups)*costPerGroup, s.RenewInterval/2)
+	maxUsual := s.RenewInterval / 2 // leaves room for one extra renewal between two regular ones
+	usual := min(time.Duration(groups)*costPerGroup, maxUsual)
 	l.gap = max(usual, s.PassCost(groups))
 	if s.IsSaturated() && groups >= core.ManyGroups {
 		l.gap = s.MaxPassCost()

@@ -128,7 +128,7 @@ func (m *Manager) OnPeerRenewal(r election.Renewal) {
 		return
 	}
 	p.lastDelivered = max(p.lastDelivered, m.shared.Now.Add(-age))
-	if age > m.shared.RenewInterval*5/4 || p.needsStamp {
+	if age > m.shared.RenewalOverdue() || p.needsStamp {
 		m.retransmit.missedBy[r.From] = true
 	} else {
 		delete(m.retransmit.missedBy, r.From)
@@ -201,6 +201,26 @@ func (m *Manager) planRetransmits() (due []fsm.InstanceID) {
 	return due
 }
 
+// retransmitPace returns the time between two extra renewals to a peer, and how long to wait for a
+// reply before the first. Both follow the peer's usual reply time, so that a distant peer gets at
+// most two extra renewals per round trip, and none for a reply that is only half as slow again.
+func (m *Manager) retransmitPace(p *peerPath, isPolled bool) (interval, replyTimeout time.Duration) {
+	minInterval := max(m.shared.RenewInterval/maxRetransmits, time.Millisecond)
+	interval = max(minInterval, p.replyTime/2)
+	replyTimeout = 2*minInterval + p.replyTime*3/2
+	if isPolled { // it serves many clusters, and is needed only if the other voters fail
+		minPolled := m.shared.RenewInterval / 2
+		return max(interval, minPolled), max(replyTimeout, minPolled)
+	}
+	return interval, replyTimeout
+}
+
+// voterOverdue returns the silence after which a voter is reminded with an extra renewal. The
+// voter's renewal interval is unknown, so this is one and a half default intervals of its lease.
+func (m *Manager) voterOverdue(id fsm.InstanceID) time.Duration {
+	return m.shared.Detector.SilenceTimeout(id) * 3 / 8
+}
+
 // retransmitTime returns when a peer needs an extra renewal, or zero if it needs none. unconfirmed
 // is the result of firstUnconfirmed.
 func (m *Manager) retransmitTime(id fsm.InstanceID, unconfirmed election.Instant) (at election.Instant) {
@@ -209,28 +229,21 @@ func (m *Manager) retransmitTime(id fsm.InstanceID, unconfirmed election.Instant
 	if p == nil || !isMember || isWitness(node) && (m.hasBeenStranded() || m.isOffering()) {
 		return 0
 	}
-	minInterval := max(m.shared.RenewInterval/maxRetransmits, time.Millisecond)
-	interval := max(minInterval, p.replyTime/2)
 	isVoter := m.shared.VoterLog.Last.Has(id)
 	isPolled := m.wantsFewRenewals(node)
-	replyTimeout := 2*minInterval + p.replyTime*3/2
-	if isPolled { // it serves many clusters, and is needed only if the other voters fail
-		interval = max(interval, m.shared.RenewInterval/2)
-		replyTimeout = max(replyTimeout, m.shared.RenewInterval/2)
-	}
+	interval, replyTimeout := m.retransmitPace(p, isPolled)
 	if isVoter && unconfirmed != 0 && !p.refused && p.lastConfirmed < unconfirmed {
 		at = max(unconfirmed.Add(replyTimeout), p.lastSent.Add(interval))
 	}
-	lease := m.shared.Detector.SilenceTimeout(id)
 	if !isPolled && m.retransmit.missedBy[id] {
 		// Half the interval lets this node respond to each extra renewal of the peer.
 		at = core.Earliest(at, p.lastSent.Add(interval/2))
 	}
 	if !isPolled && isVoter && m.shared.IsVoterOrOwner(m.shared.Self.ID) {
-		overdueAt := p.meter.LastReceived().Add(lease * 3 / 8) // one and a half default renewal intervals
+		overdueAt := p.meter.LastReceived().Add(m.voterOverdue(id))
 		at = core.Earliest(at, max(overdueAt, p.lastSent.Add(2*interval)))
 	}
-	if p.lastDelivered == 0 || max(at, m.shared.Now).Sub(p.lastDelivered) > 2*lease {
+	if p.lastDelivered == 0 || max(at, m.shared.Now).Sub(p.lastDelivered) > m.shared.LongSilence(id) {
 		return 0
 	}
 	return at
