@@ -38,17 +38,17 @@ func (s *NodeState) HasMutualContact(id fsm.InstanceID) bool {
 // the reports of both, unless one of them is this node.
 func (s *NodeState) AreCut(now election.Instant, a, b fsm.InstanceID) bool {
 	fd := s.Detector
-	isKnown := a == s.Self.ID || b == s.Self.ID || !fd.Unreachable(now, a) && !fd.Unreachable(now, b)
+	isKnown := a == s.Self.ID || b == s.Self.ID || s.ReceivesFromAt(now, a) && s.ReceivesFromAt(now, b)
 	return isKnown && !(fd.Receives(now, a, b) && fd.Receives(now, b, a))
 }
 
 // CutVoters returns the voters from which a node is cut, if this node receives from both.
 func (s *NodeState) CutVoters(now election.Instant, id fsm.InstanceID) (cut []fsm.InstanceID) {
-	if s.Detector.Unreachable(now, id) {
+	if !s.ReceivesFromAt(now, id) {
 		return nil
 	}
 	for _, voter := range s.VoterLog.Last.Voters {
-		if !s.Detector.Unreachable(now, voter) && s.AreCut(now, id, voter) {
+		if s.ReceivesFromAt(now, voter) && s.AreCut(now, id, voter) {
 			cut = append(cut, voter)
 		}
 	}
@@ -62,24 +62,7 @@ func (s *NodeState) HasContactWithin(id fsm.InstanceID, maxAge time.Duration) bo
 	return s.Since(p.ReportedAt) < maxAge && p.SinceLastFromUs < maxAge
 }
 
-// IsIsolated reports whether this node can get no lease, because the voters that it receives from, and that
-// receive from it, are no majority. The other nodes conclude the same, and consider it lost.
-func (s *NodeState) IsIsolated() bool {
-	voters := s.VoterLog.Last
-	if voters.IsZero() || !s.Detector.CanDeclareLost(s.Now) {
-		return false
-	}
-	return s.Detector.Isolated(s.Now, voters) || !voters.MajorityMatches(s.HasMutualContact)
-}
-
 // HasSharedWitness reports whether another node is known to be a shared witness.
 func (s *NodeState) HasSharedWitness() bool {
 	return s.AnyOtherNode(func(n fsm.Node) bool { return s.Peer(n.ID).NeverLeads })
-}
-
-// HasRecentReport reports whether a peer's PeerReport is less than a lease old. Receiving its renewals
-// is not enough: parts may be missing, or a renewal may refer to a group list that never arrived.
-func (s *NodeState) HasRecentReport(now election.Instant, id fsm.InstanceID) bool {
-	p := s.Peers[id]
-	return p != nil && p.ReportedAt != 0 && now.Sub(p.ReportedAt) < s.Detector.SilenceTimeout(id)
 }

@@ -15,6 +15,8 @@ type VoteView struct {
 
 // NewVoteView returns the view of s. It visits every member, so call it outside loops over them.
 func NewVoteView(s nodestatus.Status) VoteView {
+	// MemberStatus.Alive means reachable from the reporting node. It only approximates
+	// votes.Node.Alive, for which the leader asks whether a majority of the voters reaches the node.
 	nodes := slicesx.Map(s.Members, func(m nodestatus.MemberStatus) votes.Node {
 		return votes.Node{
 			Priority: fsm.VotePriority(m.VotePriority),

@@ -304,7 +304,8 @@ func (gs *Groups) WatchQuorum() {
 // had not announced a shutdown, it may have held this node's groups in the meantime. The
 // announcements are then repeated, and so are the active hooks that ask for it.
 func (gs *Groups) OnPeerReturned(from fsm.InstanceID) {
-	if p := gs.shared.Peers[from]; p == nil || p.Health.Stopping || !gs.shared.IsUnreachable(gs.shared.Now, from) {
+	p := gs.shared.Peers[from]
+	if p == nil || p.Health.Stopping || gs.shared.IsReachableFromHere(gs.shared.Now, from) {
 		return
 	}
 	gs.reannounce("")

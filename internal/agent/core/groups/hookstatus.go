@@ -106,7 +106,7 @@ func (g *group) setStartStatus(v *nodestatus.VIPStatus, now election.Instant) {
 	a := g.assignment()
 	if g.isOwner() {
 		v.StartFailed = g.backoff.blocksStart()
-	} else if v.BeforeActive && !g.shared.Detector.Unreachable(now, a.Owner) {
+	} else if v.BeforeActive && g.shared.ReceivesFromAt(now, a.Owner) {
 		r := g.shared.Peer(a.Owner).Groups[g.name]
 		v.StartFailed = r.Epoch == a.Epoch && r.StartFailed
 	}

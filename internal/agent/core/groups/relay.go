@@ -231,7 +231,7 @@ func (r *relay) mayBeInterrupted() bool {
 	}
 	silence := max(maxRelayGap, r.shared.RenewalMissed())
 	return !slices.ContainsFunc(r.shared.Nodes(), func(n fsm.Node) bool {
-		return n.ID != r.shared.Self.ID && r.shared.Detector.ReceivedWithin(r.shared.Now, n.ID, silence)
+		return n.ID != r.shared.Self.ID && r.shared.HadDatagramWithin(n.ID, silence)
 	})
 }
 

@@ -139,7 +139,7 @@ func (r *relay) isUsedBy(o previousOwner) bool {
 	if o.Node == r.shared.Self.ID || r.shared.Since(o.learnedAt) >= r.def.KeepFor {
 		return false
 	}
-	alive := r.shared.Detector.ReceivedWithin(r.shared.Now, o.Node, pauseAllowance*r.def.KeepOnFailover)
+	alive := r.shared.HadDatagramWithin(o.Node, pauseAllowance*r.def.KeepOnFailover)
 	return alive && r.peerKeepsConnections(o.Node)
 }
 

@@ -178,7 +178,7 @@ func (s *serviceStart) describeWait(now election.Instant) (nodestatus.Code, stri
 	phase := s.servicePhase()
 	if !s.isOwner() {
 		report := s.shared.Peer(owner).Groups[s.name]
-		if report.Phase != election.PhaseWaiting || s.shared.Detector.Unreachable(now, owner) {
+		if report.Phase != election.PhaseWaiting || !s.shared.ReceivesFromAt(now, owner) {
 			return "", ""
 		}
 		phase = report.Service

@@ -102,7 +102,7 @@ func (c *checkComparison) isHiddenOwner(id fsm.InstanceID) bool {
 	if id == s.Self.ID || id.IsZero() || !s.OwnsAnyGroup(id) {
 		return false
 	}
-	silent := !s.Detector.ReceivedWithin(s.Now, id, s.LongSilence(id))
+	silent := !s.HadDatagramWithin(id, s.LongSilence(id))
 	return silent && s.IsReachedIndirectly(s.Now, id)
 }
 

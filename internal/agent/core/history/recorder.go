@@ -73,8 +73,8 @@ func (r *Recorder) OnProposed(report *fsm.Report, err error) {
 func (r *Recorder) shouldDefer() bool {
 	s := r.shared
 	isCutOff := func(n fsm.Node) bool {
-		return n.Role == fsm.Member && s.Peer(n.ID).Applied >= s.State.Index && !s.HasMutualContact(n.ID) &&
-			s.Detector.ReachableByMajority(s.Now, n.ID, s.VoterLog.Last)
+		return n.Role == fsm.Member && s.IsCaughtUp(n.ID) && !s.HasMutualContact(n.ID) &&
+			s.ReachesMajority(s.Now, n.ID)
 	}
 	return s.Leader.Self && s.HasSharedWitness() && s.AnyOtherNode(isCutOff)
 }

@@ -39,7 +39,7 @@ func (c *Controller) maybeAskForLeader() {
 		return
 	}
 	reachesLeader := func(id fsm.InstanceID) bool { return s.Contact(id, s.Leader.ID) != core.NoContact }
-	if next, ok := c.findSuccessor(c.isCaughtUp, reachesLeader); ok {
+	if next, ok := c.findSuccessor(c.shared.IsCaughtUp, reachesLeader); ok {
 		c.askedForLeader = true
 		s.Emit(core.RequestCampaign{Node: next})
 	}
@@ -61,7 +61,7 @@ func (c *Controller) successorOnFirstNetwork() (fsm.Node, bool) {
 	if !s.AnyOtherNode(isSilentOwner) {
 		return fsm.Node{}, false
 	}
-	return c.findSuccessor(c.isCaughtUp, isAhead)
+	return c.findSuccessor(c.shared.IsCaughtUp, isAhead)
 }
 
 // maybeReplaceCutOffLeader starts or requests an election, once per term, if the leader has given up a

@@ -102,7 +102,7 @@ func (c *Controller) failoverDelay(o *openProgress) time.Duration {
 	if !f.isCircling() && len(o.failed) == 0 {
 		return 0
 	}
-	alive := c.shared.Detector.ReceivedWithin(c.shared.Now, f.owner, deadAfter)
+	alive := c.shared.HadDatagramWithin(f.owner, deadAfter)
 	if !f.isCircling() && !(alive && c.lossHasFollowed(o)) {
 		return 0
 	}

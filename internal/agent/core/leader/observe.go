@@ -45,7 +45,7 @@ func twoProbesTime(lease time.Duration) time.Duration { return 4*lease + 3*time.
 // or be stranded and between two probes (lease/stranded.go).
 func (c *Controller) isSeenElsewhere(id fsm.InstanceID) bool {
 	s := c.shared
-	if !s.IsUnreachable(s.Now, id) {
+	if s.IsReachableFromHere(s.Now, id) {
 		return false
 	}
 	twoProbes := twoProbesTime(s.Detector.SilenceTimeout(id))

@@ -19,7 +19,7 @@ func (c *Controller) TrackNetworkTrouble() {
 	now := c.shared.Now
 	for _, n := range c.shared.Nodes() {
 		t := c.troubles[n.ID]
-		if !c.shared.Detector.ReachableByMajority(now, n.ID, c.shared.VoterLog.Last) {
+		if !c.shared.ReachesMajority(now, n.ID) {
 			t.lostUntil = now
 		}
 		hadLoss := t.hasLoss

@@ -102,7 +102,7 @@ func (m *Manager) couldTakeOver(id fsm.InstanceID) bool {
 	s := m.shared
 	peer := s.Peer(id)
 	lacksEntries := s.Leader.Self && peer.Applied < s.State.Index
-	return peer.Health.VoterReady && !lacksEntries && s.Detector.ReachableByMajority(s.Now, id, s.VoterLog.Last)
+	return peer.Health.VoterReady && !lacksEntries && s.ReachesMajority(s.Now, id)
 }
 
 // wouldServeBetter reports whether, by its last report, a host is a better owner for the group of which

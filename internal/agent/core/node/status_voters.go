@@ -29,7 +29,7 @@ func (c *Clustered) isVoteDisputed(now election.Instant, id fsm.InstanceID) bool
 	voters := c.Shared.VoterLog.Last
 	return slices.ContainsFunc(voters.Voters, func(peer fsm.InstanceID) bool {
 		hasVote, known := c.Shared.Detector.ReportedVote(peer, id)
-		return known && hasVote != voters.Has(id) && !c.Shared.Detector.Unreachable(now, peer)
+		return known && hasVote != voters.Has(id) && c.Shared.ReceivesFromAt(now, peer)
 	})
 }
 

@@ -174,7 +174,7 @@ func (v View) hasStopped(member fsm.InstanceID) bool {
 	s := v.Shared
 	p := s.Peer(member)
 	releaseTime := core.ReassignTimeout + s.Detector.SilenceTimeout(member)
-	if !p.Health.Stopping || s.Detector.ReceivedWithin(s.Now, member, releaseTime) {
+	if !p.Health.Stopping || s.HadDatagramWithin(member, releaseTime) {
 		return false
 	}
 	// The daemon may have restarted behind a network fault that hides it from this node alone.

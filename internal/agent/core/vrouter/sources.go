@@ -27,7 +27,7 @@ func (c *ClusterSources) Refresh(s *core.NodeState) {
 			continue
 		}
 		for _, addr := range append([]netip.Addr{nodeSource(n)}, s.Peer(n.ID).Sources...) {
-			if c.takenOver[addr] && s.IsUnreachable(s.Now, n.ID) {
+			if c.takenOver[addr] && !s.IsReachableFromHere(s.Now, n.ID) {
 				takenOver[addr] = true
 			} else {
 				listed = append(listed, addr)
