@@ -54,7 +54,7 @@ func TestDoctorKnowsWhatCheckKnows(t *testing.T) {
 	user := webGroup("checks: [c]") + "checks: {c: {command: {argv: [/bin/false], user: no-such-user}}}"
 	script := webGroup("checks: [c]") + "checks: {c: {command: [/bin/true]}}"
 	route := webGroup("routes: [{to: 198.51.100.0/24, interface: absent0}]")
-	manual := string(must.Get(os.ReadFile("../../../docs/findings.md"))(t))
+	manual := string(must.Get(os.ReadFile("../../docs/findings.md"))(t))
 	for name, tc := range map[string]struct{ active, file, want string }{
 		"missing hook":                    {hook, hook, "broken program, warning key-file"},
 		"hook applied from elsewhere":     {hook, plain, "broken program, warning key-file"},
@@ -124,7 +124,7 @@ func TestDoctorReplyIsSmall(t *testing.T) {
 
 // TestExamplesAreNotSuspect checks that the packaged sandbox gives no example a warning in the doctor.
 func TestExamplesAreNotSuspect(t *testing.T) {
-	const examples = "../../../deploy/examples"
+	const examples = "../../deploy/examples"
 	root := t.TempDir()
 	must.Do(t, os.CopyFS(root+"/usr/local/bin", os.DirFS(examples)))
 	for _, file := range must.Get(filepath.Glob(examples + "/*.yaml"))(t) {
