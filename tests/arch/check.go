@@ -106,7 +106,7 @@ func check(module string, tab []packageSpec, sources []sourceFile) []string {
 func (c *checker) checkPackages(tab []packageSpec, inTree, documented map[string]bool) {
 	for pkg := range inTree {
 		if _, ok := c.specs[pkg]; !ok {
-			c.addf("%s: not in the table: decide its layer and add a line to tests/arch/table.go", pkg)
+			c.addf("%s: not in the table: decide its layer and add an entry to tests/arch/table_LAYER.go", pkg)
 		}
 		if !documented[pkg] {
 			c.addf("%s: no package comment: begin one of its files with // Package NAME and a sentence of purpose", pkg)
@@ -114,7 +114,7 @@ func (c *checker) checkPackages(tab []packageSpec, inTree, documented map[string
 	}
 	for _, p := range tab {
 		if !inTree[p.path] {
-			c.addf("%s: in the table but not in the tree: remove its line from tests/arch/table.go", p.path)
+			c.addf("%s: in the table but not in the tree: remove its entry from tests/arch/table_LAYER.go", p.path)
 		}
 	}
 }

@@ -1,0 +1,195 @@
+package arch
+
+// testPackages lists the packages of layerTests, sorted by path.
+var testPackages = []packageSpec{
+	{
+		path:    "tests/arch",
+		layer:   layerTests,
+		purpose: "this table and the tests that enforce it",
+	},
+	{
+		path:    "tests/compat",
+		layer:   layerTests,
+		purpose: "backward compatibility tests with the data of each release",
+	},
+	{
+		path:    "tests/compat/emit",
+		layer:   layerTests,
+		purpose: "generation of fixtures for the compatibility tests",
+	},
+	{
+		path:    "tests/e2e/browser",
+		layer:   layerTests,
+		purpose: "a headless Chromium driver for tests of the web UI",
+	},
+	{
+		path:    "tests/e2e/interop",
+		layer:   layerTests,
+		purpose: "interoperability tests with keepalived and FRR",
+	},
+	{
+		path:    "tests/e2e/lab",
+		layer:   layerTests,
+		purpose: "the end-to-end harness: hosts in network namespaces, faults and an external probe",
+	},
+	{
+		path:    "tests/e2e/readme",
+		layer:   layerTests,
+		purpose: "tests that run the README's commands verbatim",
+	},
+	{
+		path:    "tests/e2e/scenarios",
+		layer:   layerTests,
+		purpose: "end-to-end tests of quorate, which run in the lab",
+	},
+	{
+		path:    "tests/e2e/services",
+		layer:   layerTests,
+		purpose: "tests of deploy/examples with the real services",
+	},
+	{
+		path:    "tests/e2e/smoke",
+		layer:   layerTests,
+		purpose: "one real cluster beside keepalived, for make test",
+	},
+	{
+		path:    "tests/sim",
+		layer:   layerTests,
+		purpose: "a deterministic cluster simulator with fault injection",
+	},
+	{
+		path:    "tests/sim/bubble",
+		layer:   layerTests,
+		purpose: "complete nodes with real Raft and gossip, run in virtual time",
+	},
+	{
+		path:    "tests/sim/crowd",
+		layer:   layerTests,
+		purpose: "simulation of clusters with many nodes and groups",
+	},
+	{
+		path:    "tests/sim/decisionlog",
+		layer:   layerTests,
+		purpose: "records the assignments and fence writes of a simulated run",
+	},
+	{
+		path:    "tests/sim/model",
+		layer:   layerTests,
+		purpose: "a Spin model of the lease protocol",
+	},
+	{
+		path:    "tests/sim/mutants",
+		layer:   layerTests,
+		purpose: "mutation tests of the safety rules",
+	},
+	{
+		path:    "tests/sim/raftmodel",
+		layer:   layerTests,
+		purpose: "an abstract model of Raft for the simulator",
+	},
+	{
+		path:    "tests/testutil/background",
+		layer:   layerTests,
+		purpose: "execution of a component in a goroutine for the duration of a test",
+	},
+	{
+		path:    "tests/testutil/coretest",
+		layer:   layerTests,
+		purpose: "fixtures that drive a node's core step by step",
+	},
+	{
+		path:    "tests/testutil/eventually",
+		layer:   layerTests,
+		purpose: "polling and retries for tests on a busy machine",
+	},
+	{
+		path:    "tests/testutil/fakecluster",
+		layer:   layerTests,
+		purpose: "a fake cluster for tests of scripts that call the CLI",
+	},
+	{
+		path:    "tests/testutil/must",
+		layer:   layerTests,
+		purpose: "helpers that fail a test on a setup error",
+	},
+	{
+		path:    "tests/testutil/nstest",
+		layer:   layerTests,
+		purpose: "network namespaces for tests that need a real kernel",
+	},
+	{
+		path:    "tests/testutil/ports",
+		layer:   layerTests,
+		purpose: "port reservations for tests that restart listeners",
+	},
+	{
+		path:    "tests/testutil/resident",
+		layer:   layerTests,
+		purpose: "measurement of how much of a file a process has locked in memory",
+	},
+	{
+		path:    "tests/testutil/samples",
+		layer:   layerTests,
+		purpose: "test data stored in txtar archives",
+	},
+	{
+		path:    "tests/testutil/syncbuf",
+		layer:   layerTests,
+		purpose: "a buffer that is safe for concurrent reads and writes",
+	},
+	{
+		path:    "tests/testutil/testbin",
+		layer:   layerTests,
+		purpose: "a single build of the quorate binary for tests that execute it",
+	},
+	{
+		path:    "tests/testutil/tier",
+		layer:   layerTests,
+		purpose: "the selection of long tests",
+	},
+	{
+		path:    "tests/testutil/virtionic",
+		layer:   layerTests,
+		purpose: "a link between namespaces that behaves like a virtio NIC",
+	},
+	{
+		path:    "tests/tools/bench",
+		layer:   layerTests,
+		purpose: "make bench: benchmarks against keepalived and FRR",
+	},
+	{
+		path:    "tests/tools/compare",
+		layer:   layerTests,
+		purpose: "make compare: the simulators' assignments and fence writes in two commits",
+	},
+	{
+		path:    "tests/tools/compose",
+		layer:   layerTests,
+		purpose: "make compose-test: tests of deploy/compose in a Docker engine",
+	},
+	{
+		path:    "tests/tools/demo",
+		layer:   layerTests,
+		purpose: "make demo: a comparison of keepalived and quorate under faults",
+	},
+	{
+		path:    "tests/tools/record",
+		layer:   layerTests,
+		purpose: "make recordings: captures of the CLI and the web UI",
+	},
+	{
+		path:    "tests/tools/run",
+		layer:   layerTests,
+		purpose: "the test runner, which summarizes failures, retries and skipped tests",
+	},
+	{
+		path:    "tests/tools/soak",
+		layer:   layerTests,
+		purpose: "make soak: long-running tests with random faults",
+	},
+	{
+		path:    "tests/tools/vm",
+		layer:   layerTests,
+		purpose: "make vm: tests on virtual machines with distribution kernels",
+	},
+}
