@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"maps"
 	"slices"
 	"testing"
 	"time"
@@ -14,7 +15,7 @@ import (
 func TestOutageStartsWhenLANLastWorked(t *testing.T) {
 	t.Parallel()
 	const unnoticed = 600 * time.Millisecond
-	for name, event := range map[string]func(h *host, at election.Instant) core.Event{
+	events := map[string]func(h *host, at election.Instant) core.Event{
 		"cut off": func(h *host, at election.Instant) core.Event {
 			lost := hello.Status{State: hello.Lost, Paired: true}
 			return core.HelloResult{Link: device, Gen: h.lanGen(device), Status: lost, ReachableAt: at}
@@ -22,10 +23,11 @@ func TestOutageStartsWhenLANLastWorked(t *testing.T) {
 		"no carrier": func(_ *host, at election.Instant) core.Event {
 			return core.LinkChanged{Name: device, WorkedAt: at}
 		},
-	} {
+	}
+	for _, name := range slices.Sorted(maps.Keys(events)) { // tests/tools/compare needs a fixed order
 		c := clientLANCluster(t, 3, 1, 0)
 		owner := c.owner()
-		owner.post(event(owner, owner.clock().Add(-unnoticed)))
+		owner.post(events[name](owner, owner.clock().Add(-unnoticed)))
 		c.Run(3 * time.Second)
 		state := c.state(c.leader())
 		e, _ := state.OwnerChange("web", state.Assignments["web"].Epoch)
