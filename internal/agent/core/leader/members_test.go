@@ -144,7 +144,7 @@ func TestServerRemovalIsRetried(t *testing.T) {
 	}
 	c.RunCursor = len(c.Emitted)
 	c.Step(ServersChanged{Request: RemoveServer{ID: c.Nodes[2].ID}, Err: coretest.ErrKernel})
-	c.WantRaftCalls("after Raft rejected the removal", c.Run(core.ProposalTimeout+time.Second), "remove n3")
+	c.WantRaftCalls("after Raft rejected the removal", c.Run(ProposalTimeout+time.Second), "remove n3")
 }
 
 // A new node at the address of a removed one must wait until the removed node has left the Raft
@@ -208,7 +208,7 @@ func TestNodeCorrectsOwnName(t *testing.T) {
 		other := c.Self
 		other.Name = "witness-2"
 		c.Apply(fsm.Command{Enrol: &fsm.Enrol{Node: other}})
-		c.Run(core.ProposalTimeout + time.Second)
+		c.Run(ProposalTimeout + time.Second)
 		proposed := slices.ContainsFunc(coretest.Effects[Propose](c.Emitted), func(p Propose) bool {
 			return p.Command.Enrol != nil
 		})
