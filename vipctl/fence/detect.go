@@ -3,8 +3,9 @@ package fence
 import (
 	"errors"
 
-	"github.com/quorate/quorate/vipctl/rtnetlink"
 	"github.com/vishvananda/netlink"
+
+	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
 // DetectAttachMode returns how the fence would be attached in the calling thread's network

@@ -5,8 +5,9 @@ import (
 
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/link"
-	"github.com/quorate/quorate/internal/util/netns"
 	"golang.org/x/sys/unix"
+
+	"github.com/quorate/quorate/internal/util/netns"
 )
 
 // newAttacher returns the attacher of the requested kind or, if want is zero, the best one that the

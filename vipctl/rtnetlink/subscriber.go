@@ -26,14 +26,15 @@ const maxDumpAttempts = 10
 
 // Dump calls list and retries, up to ten attempts in total, while it returns
 // netlink.ErrDumpInterrupted. An interrupted dump can miss entries, so an existing address could
-// appear to be gone. description names the entries in error messages.
+// appear to be gone. description names the entries in error messages. With an error, Dump also
+// returns the entries of the last attempt, for callers that can use an incomplete list.
 func Dump[T any](description string, list func() ([]T, error)) ([]T, error) {
 	all, err := list()
 	for attempts := 1; attempts < maxDumpAttempts && errors.Is(err, netlink.ErrDumpInterrupted); attempts++ {
 		all, err = list()
 	}
 	if err != nil {
-		return nil, fmt.Errorf("list %s: %w", description, err)
+		return all, fmt.Errorf("list %s: %w", description, err)
 	}
 	return all, nil
 }

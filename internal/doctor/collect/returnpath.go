@@ -6,9 +6,10 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/quorate/quorate/vipctl/rtnetlink"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
 // A returnPathFinder detects routes that keep replies from reaching the clients in a VIP's subnet,

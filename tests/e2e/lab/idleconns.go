@@ -9,9 +9,10 @@ import (
 	"os"
 	"time"
 
-	utilnetns "github.com/quorate/quorate/internal/util/netns"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	utilnetns "github.com/quorate/quorate/internal/util/netns"
 )
 
 // idleClients contains the source addresses of idle connections.
