@@ -87,9 +87,9 @@ func (s *State) checkParts(d Document) error {
 		switch {
 		case part == "":
 		case !feature.ConfigParts.In(s.Level):
-			return fmt.Errorf("%w: part %q: parts require cluster format version 5, but the cluster is at version %d: "+
+			return fmt.Errorf("%w: part %q: parts require cluster format version %d, but the cluster is at version %d: "+
 				"upgrade every node first",
-				ErrBadDocument, part, s.Level)
+				ErrBadDocument, part, feature.ConfigParts.Level(), s.Level)
 		case len(part) > MaxGroupName || strings.ContainsFunc(part, unicode.IsControl):
 			return fmt.Errorf("%w: part %q: the name must be at most %d bytes long and contain no control characters",
 				ErrBadDocument, part, MaxGroupName)

@@ -18,7 +18,7 @@ import (
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
-// rerunCallTimeout is the time limit for one such request. None of them waits for a hook.
+// rerunCallTimeout is the time limit for one rerunRequest, which does not wait for a hook.
 const rerunCallTimeout = 5 * time.Second
 
 // A rerunRequest asks a node to run the hook of a group's current state again.

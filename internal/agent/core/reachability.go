@@ -20,7 +20,8 @@ import (
 //	IsAlive              the voters    ReachesMajority, once known    fsm.NodeView.Alive, membership
 //
 // If only the link between this node and another fails, the first four become false and the last
-// two stay true (IsReachedIndirectly). No group moves then. If a node sends but cannot receive, the
+// two stay true (IsReachedIndirectly); IsReachableFromHere makes an exception between two non-voters.
+// No group moves then. If a node sends but cannot receive, the
 // first four stay true and the last two become false. The questions about both directions of one
 // link are in contact.go.
 //
