@@ -38,7 +38,7 @@ type portWatch struct {
 	shared    atomic.Pointer[backendSnapshot] // from guardIdlePorts to watchConflicts
 }
 
-// A backendSnapshot is a result of cachedBackends. Goroutines share it, so it must not be modified.
+// A backendSnapshot is a result of computeBackends. Goroutines share it, so it must not be modified.
 type backendSnapshot struct {
 	backends portBackends
 	takenAt  time.Time
@@ -111,9 +111,9 @@ func (b *backend) addSlice(slice *discoveryv1.EndpointSlice, v4 bool, portName s
 	}
 }
 
-// cachedBackends returns the backends of the ports at the managed Services' VIPs according to the
+// computeBackends returns the backends of the ports at the managed Services' VIPs according to the
 // caches. It returns nil if they are not filled.
-func (c *controller) cachedBackends() portBackends {
+func (c *controller) computeBackends() portBackends {
 	cached := c.portWatch.slices.Load()
 	if !cached.isReady() || !c.cachesSynced() {
 		return nil
@@ -126,21 +126,21 @@ func (c *controller) cachedBackends() portBackends {
 	return newPortBackends(services, listCached[discoveryv1.EndpointSlice](cached), slicesx.Set(vips))
 }
 
-// refreshBackends returns cachedBackends, and shares the result with recentBackends.
+// refreshBackends returns computeBackends, and shares the result with recentBackends.
 func (c *controller) refreshBackends() portBackends {
 	s := &backendSnapshot{takenAt: time.Now()}
-	s.backends = c.cachedBackends()
+	s.backends = c.computeBackends()
 	c.portWatch.shared.Store(s)
 	return s.backends
 }
 
-// recentBackends returns a result of cachedBackends that is less than portWatchInterval old. It
+// recentBackends returns a result of computeBackends that is less than portWatchInterval old. It
 // usually spares a pass over all Services and EndpointSlices of the cluster.
 func (c *controller) recentBackends() portBackends {
 	if s := c.portWatch.shared.Load(); s != nil && time.Since(s.takenAt) < portWatchInterval {
 		return s.backends
 	}
-	return c.cachedBackends()
+	return c.computeBackends()
 }
 
 // onThisHost returns a copy of backends with only the ports of the VIPs that this host holds.

@@ -69,7 +69,7 @@ func TestPortIsServing(t *testing.T) {
 		s.Endpoints = []discoveryv1.Endpoint{{Addresses: []string{"10.244.0.1"}}}
 		tt.change(svc, s)
 		must.Get(trimEndpointSlice(s))(t)
-		cached := f.cachedBackends()
+		cached := f.computeBackends()
 		fetched := must.Get(f.fetchBackends(t.Context(), cached))(t)
 		for source, backends := range map[string]portBackends{"cache": cached, "API server": fetched} {
 			b, known := backends[webPort]
