@@ -177,21 +177,20 @@ func (c *addressChange) isJoinLeased() bool {
 	return ok && c.canJoin(deadline) && !c.lease.anyHeldElsewhere(c.joining.addrs)
 }
 
-// probeIfNeeded requests a conflict probe for the added addresses, and reports whether they need one.
-func (c *addressChange) probeIfNeeded() bool {
-	j := &c.joining
-	toProbe := c.vrrp.addrsToProbe(j.addrs)
-	if j.conflictFree || len(toProbe) == 0 {
-		return false
-	}
-	j.gen = c.shared.NextGen()
-	c.shared.Emit(core.Probe{Group: c.name, Gen: j.gen, Addrs: toProbe})
-	return true
+// needsProbe reports whether the added addresses have yet to be probed for conflicts.
+func (c *addressChange) needsProbe() bool {
+	return !c.joining.conflictFree && len(c.vrrp.addrsToProbe(c.joining.addrs)) > 0
 }
 
-// markInstalling records that the added addresses are being installed. It returns them, with the
+func (c *addressChange) startProbe() {
+	j := &c.joining
+	j.gen = c.shared.NextGen()
+	c.shared.Emit(core.Probe{Group: c.name, Gen: j.gen, Addrs: c.vrrp.addrsToProbe(j.addrs)})
+}
+
+// beginJoin records that the added addresses are being installed. It returns them, with the
 // number for the request.
-func (c *addressChange) markInstalling() (addrs []vipctl.Address, gen uint64) {
+func (c *addressChange) beginJoin() (addrs []vipctl.Address, gen uint64) {
 	j := &c.joining
 	j.gen = c.shared.NextGen()
 	c.installed.setBound(slices.Concat(c.installed.bound, j.addrs))

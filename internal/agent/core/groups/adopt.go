@@ -15,7 +15,7 @@ func (gs *Groups) onCleanupDone() {
 	for _, g := range gs.table.all() {
 		g.MarkDirty()
 		if g.isOwner() {
-			g.takeover.inheritAssignment()
+			g.cleaner.inheritAssignment()
 		}
 		if leftovers := inherited[g.name]; len(leftovers) > 0 {
 			g.adopt(leftovers)

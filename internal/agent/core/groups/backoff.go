@@ -94,7 +94,7 @@ func (b *serviceBackoff) update(isServiceUnowned bool) {
 			policy.OnWouldInterrupt(b.shared.Now)
 		}
 	}
-	b.wakeIfFuture(b.end())
+	b.wakeIfFuture(b.endsAt())
 }
 
 // canFailAgain reports whether the hook or the kind of health check that has failed is still configured.
@@ -105,8 +105,8 @@ func (b *serviceBackoff) canFailAgain(cause service.Cause) bool {
 	return len(b.ownerOnlyChecks()) > 0
 }
 
-// end returns the end of the backoff that applies now.
-func (b *serviceBackoff) end() election.Instant {
+// endsAt returns the end of the backoff that applies now.
+func (b *serviceBackoff) endsAt() election.Instant {
 	policy := &b.policy
 	if !policy.SparesWorkingService() || !b.wouldInterruptOwner() {
 		return policy.End(false)
@@ -116,8 +116,8 @@ func (b *serviceBackoff) end() election.Instant {
 	return max(policy.End(true), since)
 }
 
-// endAfter returns when the backoff would end if the given attempt were recorded as failed.
-func (b *serviceBackoff) endAfter(a service.FailedAttempt) election.Instant {
+// endsAtAfter returns when the backoff would end if the given attempt were recorded as failed.
+func (b *serviceBackoff) endsAtAfter(a service.FailedAttempt) election.Instant {
 	next := b.policy.After(a)
 	return next.End(false)
 }
@@ -125,7 +125,7 @@ func (b *serviceBackoff) endAfter(a service.FailedAttempt) election.Instant {
 // isActive reports whether this node should not run the service again yet. A new assignment
 // overrides the backoff: it comes from an operator, or means that no other node is left.
 func (b *serviceBackoff) isActive() bool {
-	return b.policy.HasFailed() && !b.isAssignedSinceFailure() && b.shared.Now < b.end()
+	return b.policy.HasFailed() && !b.isAssignedSinceFailure() && b.shared.Now < b.endsAt()
 }
 
 func (b *serviceBackoff) isAssignedSinceFailure() bool {
@@ -162,7 +162,7 @@ func (b *serviceBackoff) addStatus(out *healthSummary) {
 		return
 	}
 	last := &b.policy.Last
-	left := b.end().Sub(b.shared.Now).Round(time.Second)
+	left := b.endsAt().Sub(b.shared.Now).Round(time.Second)
 	name := fmt.Sprintf("backing off for another %s after a failure of %s", left, last.Subject)
 	out.addFault(name, nodestatus.Failure{Text: name + ": " + last.Detail.Text, Output: last.Detail.Output})
 	out.backingOff = true

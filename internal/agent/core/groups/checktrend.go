@@ -67,7 +67,7 @@ func (c *checkComparison) ownerTrend(g *group) (election.CheckTrend, election.Ch
 		if def.Weight == 0 {
 			unweightedFailing++
 		}
-		if r.LastRun != core.RunFailedAgain || g.start.mayFailFromStart(def) {
+		if r.LastRun != core.RunFailedAgain || g.serviceStart.mayFailFromStart(def) {
 			anyUnsettled = true
 		} else if def.Weight == 0 {
 			decisive |= check

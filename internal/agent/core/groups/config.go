@@ -122,9 +122,12 @@ func (g *group) advanceAddressChange() {
 	if !g.change.isJoinLeased() || g.isAddressInUse() {
 		return
 	}
-	if probing := g.change.probeIfNeeded(); !probing {
-		g.writeFenceThenInstall(g.change.markInstalling())
+	if g.change.needsProbe() {
+		g.change.startProbe()
+		return
 	}
+	addrs, gen := g.change.beginJoin()
+	g.writeFenceThenInstall(addrs, gen)
 }
 
 // onJoinResult handles the result of installing addresses that were added to a group while this

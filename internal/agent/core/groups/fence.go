@@ -8,7 +8,7 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// A groupFence writes a group's entries in the fence. Nothing else in this package does.
+// A groupFence sets the deadlines of a group's entries in the fence. A completed removal deletes them.
 type groupFence struct {
 	*groupEnv
 

@@ -26,8 +26,7 @@ type healthSummary struct {
 	otherRole []string
 	// faults has the other entries of failing.
 	faults []nodestatus.Failure
-	// backingOff is true if failing has an entry for the backoff after an owner-only health check
-	// failed.
+	// backingOff is true if failing has an entry for the backoff after the service failed.
 	backingOff bool
 	// starting describes the owner-only health checks that are in their start period.
 	starting []string

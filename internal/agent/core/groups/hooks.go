@@ -15,10 +15,10 @@ import (
 // records what was last reported about the group, to avoid duplicate notifications.
 type hookDriver struct {
 	*groupEnv
-	service     *service.Machine
-	start       *serviceStart
-	unowned     *unownedService
-	ownerChecks *ownerCheckSet
+	service      *service.Machine
+	serviceStart *serviceStart
+	unowned      *unownedService
+	ownerChecks  *ownerCheckSet
 
 	state nodestatus.GroupState // the state in the last core.Transition; empty if there was none
 	phase election.ServicePhase // the phase for which a renewal was last requested
@@ -96,7 +96,7 @@ func (h *hookDriver) notify(state nodestatus.GroupState, reason, startReason str
 		})
 		h.state = state
 	}
-	if h.lifecycle.isOpen() && h.lifecycle.phase != active && h.start.mayBegin {
+	if h.lifecycle.isOpen() && h.lifecycle.phase != active && h.serviceStart.mayBegin {
 		in.Hook = core.HookBeforeActive
 		in.Reason = startReason
 	}
@@ -121,7 +121,7 @@ func (g *group) mayStartService() bool {
 // onServiceAdvanced schedules the renewal, the service record and the report that a change of the
 // service calls for.
 func (h *hookDriver) onServiceAdvanced() {
-	if phase := h.start.servicePhase(); phase != h.phase {
+	if phase := h.serviceStart.servicePhase(); phase != h.phase {
 		h.phase = phase
 		h.shared.RenewSoon()
 	}

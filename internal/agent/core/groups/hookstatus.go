@@ -96,7 +96,7 @@ func (g *group) setHookStatus(v *nodestatus.VIPStatus, now election.Instant) {
 // setStartStatus describes the progress of starting the group's service in v.
 func (g *group) setStartStatus(v *nodestatus.VIPStatus, now election.Instant) {
 	v.BeforeActive = g.hasBeforeActive()
-	v.WaitingCode, v.WaitingFor = g.start.describeWait(now)
+	v.WaitingCode, v.WaitingFor = g.serviceStart.describeWait(now)
 	if g.backoff.isStartUnproven() && !g.backoff.isAssignedSinceFailure() {
 		v.StartError = g.backoff.startError
 	}

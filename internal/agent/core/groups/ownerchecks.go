@@ -17,7 +17,7 @@ import (
 
 // An ownerCheckSet evaluates a group's health checks with owner_only, which test a service that a
 // start hook starts. They run from the end of the active hook until the group leaves this node.
-// retry.go handles their failures.
+// A failure starts the serviceBackoff, after which retry.go restarts the service.
 type ownerCheckSet struct {
 	*groupEnv
 	service *service.Machine
@@ -112,7 +112,7 @@ func (s *ownerCheckSet) backOffIfBlamed() {
 }
 
 // update records start periods, failures and recoveries. It runs whenever the group's
-// state machine does, which is on every tick and after every change of a result.
+// state machine does, which is at least once per second and after every change of a result.
 func (s *ownerCheckSet) update() {
 	defs := s.ownerOnlyChecks()
 	if len(defs) == 0 || !s.running {

@@ -16,6 +16,8 @@ import (
 //
 //	preparing, binding, active ──closeGroup──▶ closing ──releaseLease──▶ idle
 //	waiting, probing ──releaseLease──▶ idle
+//	idle, waiting, probing ──purge──▶ closing     prestaged or stray addresses must be removed
+//	idle ──onCleanupDone──▶ binding or closing    once, for what the previous run has left
 //
 // The transitions that open a group are in open.go and prepare.go, and those that close it in close.go.
 
@@ -138,7 +140,7 @@ func (g *group) advanceOpen(reason string, wants bool) {
 	if !g.lifecycle.isOpen() { // the service has failed
 		return
 	}
-	if g.lifecycle.phase == binding && g.prestage.installed {
+	if g.lifecycle.phase == binding && g.prestage.isComplete {
 		g.becomeActive()
 	}
 	if g.lifecycle.phase == active {

@@ -15,7 +15,7 @@ import (
 // beginPreparing enters the preparing phase. The group's lease deadline must be set.
 func (g *group) beginPreparing() {
 	g.lifecycle.setPhase(preparing)
-	g.start.begin(g.backoff.isDownSinceStartFailed())
+	g.serviceStart.begin(g.backoff.isDownSinceStartFailed())
 	g.installed.markInstalling(g.resolved.addrs)
 	g.fence.writeDeadline(g.installed.bound)
 	g.holdOffExternalRouters()
@@ -25,10 +25,10 @@ func (g *group) beginPreparing() {
 // advancePreparing installs the group once its before_active hook has succeeded.
 func (g *group) advancePreparing() {
 	g.holdOffExternalRouters()
-	if !g.start.mayBegin && !g.shared.Stopping {
-		g.start.awaitStopElsewhere()
+	if !g.serviceStart.mayBegin && !g.shared.Stopping {
+		g.serviceStart.awaitStopElsewhere()
 	}
-	if !g.start.isPrepared() {
+	if !g.serviceStart.isPrepared() {
 		return
 	}
 	if failure := g.service.Failure(); failure.Hook != "" {
@@ -36,7 +36,7 @@ func (g *group) advancePreparing() {
 		return
 	}
 	g.backoff.onStartSucceeded()
-	g.start.onHookSucceeded()
+	g.serviceStart.onHookSucceeded()
 	g.history.OnPrepared()
 	g.lifecycle.setPhase(binding)
 	g.install()
@@ -49,7 +49,7 @@ func (g *group) advancePreparing() {
 func (g *group) holdOffExternalRouters() {
 	externalUntil := g.vrrp.ExternalActiveUntil()
 	g.wakeIfFuture(externalUntil)
-	if g.shared.Now >= externalUntil && !g.start.isRetry {
+	if g.shared.Now >= externalUntil && !g.serviceStart.isRetry {
 		g.announce(announce.OnPreparing)
 	}
 }

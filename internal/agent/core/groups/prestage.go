@@ -23,8 +23,8 @@ type prestage struct {
 
 	// ID of the core.Ensure request that installs the VIPs in advance of a takeover; zero if there
 	// is none.
-	gen       uint64
-	installed bool // the installation has completed
+	gen        uint64
+	isComplete bool // the installation has completed
 	// When to remove the addresses that were installed ahead of a takeover, unless the takeover is
 	// done or imminent by then.
 	until election.Instant
@@ -57,14 +57,14 @@ func (p *prestage) beginAt() (election.Instant, bool) {
 // begin records that the request with the given number installs the addresses.
 func (p *prestage) begin(gen uint64) {
 	p.gen = gen
-	p.installed = false
+	p.isComplete = false
 	// Keep the addresses for one extra RenewInterval, so that a lost lease renewal can be repeated.
 	p.until = p.shared.Now.Add(p.margin() + p.shared.RenewInterval)
 	p.lastEpoch = p.lifecycle.epoch
 	p.WakeAt(p.until)
 }
 
-func (p *prestage) onInstalled() { p.installed = true }
+func (p *prestage) onInstalled() { p.isComplete = true }
 
 // isLeaseExpected reports whether this node's lease may still start soon.
 func (p *prestage) isLeaseExpected() bool {
@@ -75,7 +75,7 @@ func (p *prestage) isLeaseExpected() bool {
 // end is called when the group becomes active, or its addresses are removed again.
 func (p *prestage) end() {
 	p.gen = 0
-	p.installed = false
+	p.isComplete = false
 	p.until = 0
 }
 

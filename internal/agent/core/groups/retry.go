@@ -29,7 +29,7 @@ func (g *group) restartAt() (election.Instant, bool) {
 	if g.ownerChecks.isRestarting { // on request
 		return g.shared.Now, true
 	}
-	return g.backoff.endAfter(g.ownerChecks.failure), true
+	return g.backoff.endsAtAfter(g.ownerChecks.failure), true
 }
 
 // canRestartService reports whether the service has failed on this node, and a hook could start it
@@ -45,11 +45,11 @@ func (g *group) canRestartService() bool {
 // that. It returns false if no backoff is pending, or if the group belongs to another node.
 func (g *group) nextAttemptAt() (election.Instant, bool) {
 	if g.isOwner() && g.backoff.blocksStart() {
-		return g.backoff.end(), true
+		return g.backoff.endsAt(), true
 	}
 	if g.assignment().Owner.IsZero() && g.backoff.isActive() && startHook(g.service) != "" {
 		reason, _ := g.eligibility.report()
-		return g.backoff.end(), reason == election.UnfitBackoff && eligibility.IsAllowed(g.shared.State, g.shared.Self, g.def)
+		return g.backoff.endsAt(), reason == election.UnfitBackoff && eligibility.IsAllowed(g.shared.State, g.shared.Self, g.def)
 	}
 	return g.restartAt()
 }

@@ -95,5 +95,5 @@ func (l *startLimiter) resumeDeferred() {
 
 // isInstalling reports whether the group is waiting for the host to install its addresses.
 func (g *group) isInstalling() bool {
-	return !g.prestage.installed && (g.lifecycle.phase == binding || g.prestage.isStarted())
+	return !g.prestage.isComplete && (g.lifecycle.phase == binding || g.prestage.isStarted())
 }

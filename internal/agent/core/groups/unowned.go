@@ -46,7 +46,7 @@ func (g *group) maybeKeepService() {
 		return
 	}
 	failure := g.ownerChecks.failure
-	if began := g.unowned.begin(failure.Epoch, g.backoff.endAfter(failure)); began {
+	if began := g.unowned.begin(failure.Epoch, g.backoff.endsAtAfter(failure)); began {
 		g.ownerChecks.backOffNow()
 		g.LogForGroup(core.Info, "leaving the service running without its VIPs, because it may still be starting")
 	}

@@ -3,7 +3,8 @@
 // hooks and health checks. Like the rest of the core it does no I/O.
 //
 // The other packages of the core tell history what happened, and base no assignment, lease or
-// address on its state. A stopping node asks one question: Recorder.HasUnrecordedStopFailure. Once
+// address on its state. They read back little: a stopping node asks HasUnrecordedStopFailure,
+// Group.NeedsUpdate keeps a group polled, and a release carries the result of OnServiceEnded. Once
 // committed, a report is replicated state like any other, from which placement learns whether an
 // owner has brought its group up.
 package history

@@ -9,14 +9,14 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// A takeover decides which connection state on this host is stale when it begins to serve a group.
+// A connectionCleaner decides which connection state is stale when this host begins to serve a group.
 // If another host has served the group in between, that host may have reset any client, and the
 // client may have reconnected from the same port. Everything from before the takeover is then stale,
 // except for the connections that the other host has left alone throughout.
 //
 // The host normally ends its connections when it loses the group. The rule does not depend on that,
 // because the daemon may have been restarted since, or may learn of both moves at once.
-type takeover struct {
+type connectionCleaner struct {
 	*groupEnv
 	vrrp     *groupRouters
 	relay    *relay
@@ -30,66 +30,66 @@ type takeover struct {
 }
 
 // inheritAssignment is called if this node owns the group when the process has started.
-func (t *takeover) inheritAssignment() { t.inheritedEpoch = t.lifecycle.epoch }
+func (c *connectionCleaner) inheritAssignment() { c.inheritedEpoch = c.lifecycle.epoch }
 
 // onServiceEnded is called when this host stops serving the group.
-func (t *takeover) onServiceEnded() { t.servedUntil = t.shared.Now }
+func (c *connectionCleaner) onServiceEnded() { c.servedUntil = c.shared.Now }
 
 // onFenceOpened must be called before the lease for the current assignment counts as confirmed.
-func (t *takeover) onFenceOpened() {
-	t.openedAt = t.shared.Now
-	advertAt := t.vrrp.lastExternalAdvertAt()
-	byRouter := advertAt != 0 && advertAt >= t.servedUntil
-	servedEpoch := max(t.lifecycle.confirmedEpoch, t.inheritedEpoch)
-	byNode := !t.shared.Standalone && t.hadOtherOwnerSince(servedEpoch)
+func (c *connectionCleaner) onFenceOpened() {
+	c.openedAt = c.shared.Now
+	advertAt := c.vrrp.lastExternalAdvertAt()
+	byRouter := advertAt != 0 && advertAt >= c.servedUntil
+	servedEpoch := max(c.lifecycle.confirmedEpoch, c.inheritedEpoch)
+	byNode := !c.shared.Standalone && c.hadOtherOwnerSince(servedEpoch)
 	if byRouter || byNode {
-		t.fromOtherHost = true
+		c.fromOtherHost = true
 	}
 }
 
 // hadOtherOwnerSince reports whether the group has passed through another node between the given
 // epoch and its current assignment to this node.
-func (t *takeover) hadOtherOwnerSince(epoch uint64) bool {
+func (c *connectionCleaner) hadOtherOwnerSince(epoch uint64) bool {
 	inHistory := false
-	for _, e := range slices.Backward(t.shared.State.Events) {
+	for _, e := range slices.Backward(c.shared.State.Events) {
 		if e.Index <= epoch {
 			return false
 		}
-		if e.Kind != fsm.EventOwnerChanged || e.Group != t.name {
+		if e.Kind != fsm.EventOwnerChanged || e.Group != c.name {
 			continue
 		}
-		if !e.From.IsZero() && e.From != t.shared.Self.ID {
+		if !e.From.IsZero() && e.From != c.shared.Self.ID {
 			return true
 		}
 		inHistory = true
 	}
 	// The history overflows when very many groups move at once.
-	a := t.assignment()
+	a := c.assignment()
 	return !inHistory && a.Epoch > epoch && a.Reason != fsm.ReasonFirstOwner && a.Reason != fsm.ReasonConfigChanged
 }
 
 // endStaleConnections is called when this host has begun to serve the whole group, before it
 // forgets the connections that it has kept or spared.
-func (t *takeover) endStaleConnections(addrs []vipctl.Address) {
-	openedAt, fromOtherHost := t.openedAt, t.fromOtherHost
-	t.openedAt = 0
-	t.fromOtherHost = false
-	t.servedUntil = 0
+func (c *connectionCleaner) endStaleConnections(addrs []vipctl.Address) {
+	openedAt, fromOtherHost := c.openedAt, c.fromOtherHost
+	c.openedAt = 0
+	c.fromOtherHost = false
+	c.servedUntil = 0
 	adopted := openedAt == 0 // from the previous run, without an interruption
-	if adopted || t.def.KeepConnections {
+	if adopted || c.def.KeepConnections {
 		return
 	}
-	e := core.EndStaleConnections{Group: t.name, Addrs: addrs}
-	for _, r := range t.def.Routes {
+	e := core.EndStaleConnections{Group: c.name, Addrs: addrs}
+	for _, r := range c.def.Routes {
 		e.Routes = append(e.Routes, r.To)
 	}
 	// A real server has working connections to the VIPs, whichever host owns them.
-	e.TakenOver = fromOtherHost && !t.canSendWithoutLease()
-	if e.TakenOver && t.relay.isActive() {
-		e.StaleBefore = t.relay.kept.interruptedAt
-	} else if e.TakenOver && !t.handover.wereResetsWithheld() {
+	e.TakenOver = fromOtherHost && !c.canSendWithoutLease()
+	if e.TakenOver && c.relay.isActive() {
+		e.StaleBefore = c.relay.kept.interruptedAt
+	} else if e.TakenOver && !c.handover.wereResetsWithheld() {
 		e.StaleBefore = openedAt
-		e.StaleNAT = len(t.handover.lingering) > 0
+		e.StaleNAT = len(c.handover.lingering) > 0
 	}
-	t.shared.Emit(e)
+	c.shared.Emit(e)
 }
