@@ -30,8 +30,9 @@ type interruption struct {
 
 // An interruptionLog holds this node's recent interruptions.
 type interruptionLog struct {
-	recent      []interruption   // oldest first
-	lastContact election.Instant // the highest Tick.LastDelivered so far
+	recent        []interruption   // oldest first
+	lastContact   election.Instant // the highest Tick.LastDelivered so far
+	lastClockJump time.Duration    // the previous Tick.ClockJump
 	// The longest pause in each of the last minutes, indexed by minute modulo pauseMemory.
 	pauses [pauseMemory]pause
 }
@@ -47,7 +48,8 @@ type Tick struct {
 	Due election.Instant // when the tick was scheduled
 	// The latest time at which a majority of the voters is known to have received from this node.
 	LastDelivered election.Instant
-	ClockJump     time.Duration // by how much the peers' clocks have jumped ahead of this node's
+	// By how much the peers' clocks have jumped ahead of this node's. Several ticks show one jump.
+	ClockJump time.Duration
 }
 
 // OnTick records the interruptions that a tick reveals.
@@ -63,10 +65,11 @@ func (r *Recorder) OnTick(tick Tick) {
 			log.add(now.Add(-length), now, fsm.LapseCause{Kind: fsm.CausePaused, For: length})
 		}
 	}
-	if tick.ClockJump > threshold {
+	if tick.ClockJump > max(threshold, log.lastClockJump) {
 		log.add(now, now, fsm.LapseCause{Kind: fsm.CauseClockStopped, For: tick.ClockJump})
 		log.addPause(pause{now, tick.ClockJump})
 	}
+	log.lastClockJump = tick.ClockJump
 	contact := tick.LastDelivered
 	if gap := contact.Sub(log.lastContact); log.lastContact != 0 && gap > threshold+r.shared.RenewInterval {
 		log.add(log.lastContact, contact, r.networkCause(log.lastContact, gap-r.shared.RenewInterval))

@@ -33,12 +33,14 @@ func TestPausesAreAttributed(t *testing.T) {
 			due := s.Now.Add(renew)
 			s.BeginStep(due.Add(ownExtra))
 			peerClock = peerClock.Add(renew + peerExtra)
-			m.OnPeerRenewal(election.Renewal{
+			renewal := election.Renewal{
 				Sender: election.Sender{From: peer},
 				Stamp:  election.Timestamp{Boot: election.BootID{1}, At: peerClock},
 				Hears:  []election.PeerContact{{Node: self}},
-			})
-			r.OnTick(Tick{Due: due, LastDelivered: m.LastDelivered(), ClockJump: m.MeasureClockJump()})
+			}
+			m.CompareClocks(renewal)
+			m.OnPeerRenewal(renewal)
+			r.OnTick(Tick{Due: due, LastDelivered: m.LastDelivered(), ClockJump: m.SmallestClockJump()})
 		}
 		for range 100 {
 			step(0, 0)
@@ -47,19 +49,29 @@ func TestPausesAreAttributed(t *testing.T) {
 		if cause := r.causeOfExpiry(deadline); cause.Kind != 0 {
 			t.Errorf("causeOfExpiry without an interruption = %+v, want no cause", cause)
 		}
-		var ownPause time.Duration
-		if kind == fsm.CausePaused {
-			ownPause = length
+		ownPause, least := length, length
+		if kind == fsm.CauseClockStopped {
+			ownPause = 0
+			// A jump counts only beyond the permitted drift over the last few leases.
+			const compared = 4 * leaseTime
+			least -= election.AddDriftMargin(compared) - compared
 		}
 		step(ownPause, length)
 		if cause := r.causeOfExpiry(deadline); cause.Kind != kind || (cause.For-length).Abs() > renew {
 			t.Errorf("causeOfExpiry after an interruption = %+v, want kind %v for about %v", cause, kind, length)
 		}
-		if got := r.LongestPause(s.Now.Add(9 * time.Minute)); got != length {
-			t.Errorf("%v: LongestPause after 9 minutes = %v, want %v", kind, got, length)
+		if got := r.LongestPause(s.Now.Add(9 * time.Minute)); got < least || got > length {
+			t.Errorf("%v: LongestPause after 9 minutes = %v, want from %v to %v", kind, got, least, length)
 		}
 		if got := r.LongestPause(s.Now.Add(11 * time.Minute)); got != 0 {
 			t.Errorf("%v: LongestPause after 11 minutes = %v, want 0", kind, got)
+		}
+		recorded := len(r.interruptions.recent)
+		for range 10 {
+			step(0, 0)
+		}
+		if got := len(r.interruptions.recent); got != recorded {
+			t.Errorf("%v: %d interruptions are recorded 10 ticks later, want still %d", kind, got, recorded)
 		}
 	}
 }

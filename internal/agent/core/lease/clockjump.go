@@ -160,6 +160,23 @@ func (m *Manager) agreedClockJump() time.Duration {
 	})
 }
 
+// SmallestClockJump returns the jump that the clocks of all peers show whose renewals have arrived
+// within the last renewal interval. It explains a pause to operators even if no majority confirms
+// it, and must not affect a lease.
+func (m *Manager) SmallestClockJump() (smallest time.Duration) {
+	found := false
+	for _, p := range m.retransmit.paths {
+		if m.shared.Since(p.meter.LastReceived()) > m.shared.RenewInterval {
+			continue
+		}
+		if jump := p.jumps.jump(m.shared.Now, m.shared.Lease); !found || jump < smallest {
+			smallest = jump
+			found = true
+		}
+	}
+	return smallest
+}
+
 // showClockAfterPause schedules an extra renewal for a peer that returns from a silence in which its
 // clock stood still. Replies carry no stamp of their sender, so the peer would otherwise notice its
 // pause only at this node's next regular renewal.

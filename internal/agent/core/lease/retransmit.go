@@ -33,7 +33,6 @@ const maxRetransmits = 12
 // A peerPath holds this node's knowledge of the network path to one peer.
 type peerPath struct {
 	meter election.LinkMeter
-	clock peerClock
 	jumps jumpMeter
 	// The peer seems to have been paused with its clock stopped, and was sent no renewal since.
 	needsStamp bool
@@ -121,7 +120,6 @@ func (m *Manager) recordReply(a election.Answer) {
 // OnPeerRenewal updates the path to a peer from a renewal that AcceptRenewal has accepted.
 func (m *Manager) OnPeerRenewal(r election.Renewal) {
 	p := m.pathTo(r.From)
-	p.clock.update(m.shared.Now, r.Stamp)
 	p.meter.OnReceived(m.shared.Now, r, m.shared.Self.ID, m.shared.Detector.SilenceTimeout(r.From))
 	age := r.ContactAge(m.shared.Self.ID)
 	if age < 0 {
