@@ -124,7 +124,7 @@ func (r *Recorder) MeasureProposals() {
 		}
 		delete(waiting, name)
 		if a.Owner == p.to && a.Reason == p.reason && !a.Owner.IsZero() {
-			r.scheduleReport()
+			r.timings.schedule()
 			r.timings.Committed = append(r.timings.Committed, fsm.CommitTiming{
 				Group: name,
 				Epoch: a.Epoch,

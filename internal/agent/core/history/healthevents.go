@@ -32,6 +32,7 @@ const (
 
 // A healthRecorder tracks the changes of this node's health checks that the history lacks.
 type healthRecorder struct {
+	shared *core.NodeState
 	checks map[string]*observedCheck
 	dueAt  election.Instant // when the next report is due; zero if nothing has changed
 
@@ -41,9 +42,8 @@ type healthRecorder struct {
 	// If incomplete is true, the history may show a failure of a health check that recorded lacks.
 	incomplete bool
 
-	report   *fsm.Report // proposed or waiting for a retry; nil once it is committed
-	inFlight bool
-	limiter  pace.Limiter[election.Instant]
+	report  *fsm.Report // proposed or waiting for a retry; nil once it is committed
+	limiter pace.Limiter[election.Instant]
 }
 
 // An observedCheck is the latest state of a health check.
@@ -53,42 +53,30 @@ type observedCheck struct {
 	flips   int  // number of changes since the last report
 }
 
-// ProposeHealth proposes a report of the changed health checks, if one is due. failing yields the
-// health checks that are failing now, in any order and possibly more than once.
-func (r *Recorder) ProposeHealth(failing iter.Seq[string]) {
-	h := &r.health
-	interval := max(minHealthInterval, time.Duration(len(r.shared.State.Nodes))*healthIntervalPerNode)
-	limited := r.shared.Now < h.limiter.AllowedAt(healthReportBurst, interval)
-	if !r.shared.IsDue(h.dueAt) || h.inFlight || limited || !r.canRecordHealth() {
-		return
+func (h *healthRecorder) next(local LocalResults) *fsm.Report {
+	isDue := h.report != nil || h.shared.IsDue(h.dueAt)
+	interval := max(minHealthInterval, time.Duration(len(h.shared.State.Nodes))*healthIntervalPerNode)
+	limited := h.shared.Now < h.limiter.AllowedAt(healthReportBurst, interval)
+	if !isDue || limited || !h.canRecord() {
+		return nil
 	}
 	if h.report == nil {
-		h.report = r.newHealthReport(countDistinct(failing))
+		h.report = h.newReport(countDistinct(local.FailingChecks()))
 		h.dueAt = 0
 	}
 	if h.report != nil {
-		h.inFlight = true
-		h.limiter.Charge(r.shared.Now, interval)
-		r.shared.Emit(core.Propose{Command: fsm.Command{Report: h.report}})
+		h.limiter.Charge(h.shared.Now, interval)
 	}
+	return h.report
 }
 
-// onHealthProposed handles the result of a proposal by ProposeHealth.
-func (r *Recorder) onHealthProposed(err error) {
-	h := &r.health
-	h.inFlight = false
-	if err == nil {
-		h.report = nil
-	} else {
-		h.dueAt = r.shared.Now.Add(healthReportDelay)
-	}
-}
+func (h *healthRecorder) onCommitted(*fsm.Report) { h.report = nil }
 
-// canRecordHealth reports whether the cluster can commit a report now, and this node has caught up
+// canRecord reports whether the cluster can commit a report now, and this node has caught up
 // with the history, which it must compare with its own state after a restart.
-func (r *Recorder) canRecordHealth() bool {
-	s := r.shared
-	if s.Stopping || s.Leader.ID.IsZero() || !s.HasQuorum() || r.shouldDefer() {
+func (h *healthRecorder) canRecord() bool {
+	s := h.shared
+	if !s.HasQuorum() || shouldDefer(s) {
 		return false
 	}
 	return s.State.Term >= s.Leader.Term && s.IsAlive(s.Leader.ID) && s.State.Index >= s.Peer(s.Leader.ID).Applied
@@ -117,22 +105,21 @@ func (r *Recorder) ObserveCheck(name string, failing bool) {
 	}
 }
 
-// newHealthReport returns the report that brings the history up to date, or nil if it is current.
-func (r *Recorder) newHealthReport(failingCount int) *fsm.Report {
-	h := &r.health
+// newReport returns the report that brings the history up to date, or nil if it is current.
+func (h *healthRecorder) newReport(failingCount int) *fsm.Report {
 	if h.recorded == nil {
-		failing, complete := r.shared.State.RecordedFailures(r.shared.Self.ID)
+		failing, complete := h.shared.State.RecordedFailures(h.shared.Self.ID)
 		h.recorded = failing
 		h.incomplete = !complete
 	}
 	configured := map[string]bool{}
-	for _, c := range r.shared.State.Document.Checks {
+	for _, c := range h.shared.State.Document.Checks {
 		configured[c.Name] = true
 	}
 	maps.DeleteFunc(h.checks, func(name string, _ *observedCheck) bool { return !configured[name] })
 	maps.DeleteFunc(h.recorded, func(name string, _ bool) bool { return !configured[name] })
 
-	failure := fsm.HealthChange{Node: r.shared.Self.ID, ID: uint64(r.shared.Now), Failing: failingCount}
+	failure := fsm.HealthChange{Node: h.shared.Self.ID, ID: uint64(h.shared.Now), Failing: failingCount}
 	recovery := failure
 	recovery.Pass = true
 	for _, name := range slices.Sorted(maps.Keys(h.checks)) {

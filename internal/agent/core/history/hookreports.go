@@ -1,7 +1,6 @@
 package history
 
 import (
-	"iter"
 	"slices"
 	"time"
 
@@ -26,8 +25,8 @@ const (
 
 // A hookReporter tracks the reports of hook results to the leader.
 type hookReporter struct {
+	shared        *core.NodeState
 	due           bool // the results may differ from the replicated state
-	inFlight      bool
 	lastAt        election.Instant
 	startFailures []fsm.NodeHookResult // failures of before_active hooks that the history lacks
 	// The failures of stop hooks that the history lacks, at most one for each group. They are reported
@@ -74,44 +73,35 @@ func (r *Recorder) OnStartFailed(group, failure string) {
 	}
 }
 
-// ProposeHookResults proposes the hook results that the replicated state lacks, if it is time to.
-func (r *Recorder) ProposeHookResults(current iter.Seq[HookResults]) {
-	h := &r.hooks
+func (h *hookReporter) next(local LocalResults) *fsm.Report {
 	interval := hookReportInterval
-	if r.shared.Stopping {
+	if h.shared.Stopping {
 		interval = stoppingHookReportInterval
 	}
-	if !h.due || h.inFlight || r.shared.Since(h.lastAt) < interval || r.shared.Leader.ID.IsZero() {
-		return
+	if !h.due || h.shared.Since(h.lastAt) < interval {
+		return nil
 	}
-	h.lastAt = r.shared.Now
-	h.stopFailures = r.shared.State.UnrecordedHookResults(h.stopFailures)
-	report, anyFailure := r.newHookReport(current)
-	h.inFlight = len(report.Hooks)+len(report.NodeHooks) > 0
-	// Keep comparing while a hook has failed: a new assignment to this node, or a higher format
-	// version, requires another report.
-	h.due = h.inFlight || anyFailure
-	if h.inFlight {
-		r.shared.Emit(core.Propose{Command: fsm.Command{Report: &report}})
+	h.lastAt = h.shared.Now
+	h.stopFailures = h.shared.State.UnrecordedHookResults(h.stopFailures)
+	report, anyFailure := h.newReport(local)
+	if len(report.Hooks)+len(report.NodeHooks) == 0 {
+		// Keep comparing while a hook has failed: a new assignment to this node, or a higher format
+		// version, requires another report.
+		h.due = anyFailure
+		return nil
 	}
+	return &report
 }
 
 // recheckRecordedFailures is called for each new replicated state. This node may apply the report
 // of a failure only after the hook has succeeded, and must then report that too.
-func (r *Recorder) recheckRecordedFailures() {
-	if st := r.shared.State; len(st.StopFailures)+len(st.HookFailures) > 0 {
-		r.hooks.due = true
+func (h *hookReporter) recheckRecordedFailures() {
+	if st := h.shared.State; len(st.StopFailures)+len(st.HookFailures) > 0 {
+		h.due = true
 	}
 }
 
-// onHooksProposed handles the result of a proposal by ProposeHookResults.
-func (r *Recorder) onHooksProposed(report *fsm.Report, err error) {
-	h := &r.hooks
-	h.inFlight = false
-	if err != nil {
-		r.shared.Log(core.Debug, "cannot record hook results, retrying", "error", err)
-		return
-	}
+func (h *hookReporter) onCommitted(report *fsm.Report) {
 	wasSent := func(f fsm.NodeHookResult) bool {
 		return slices.ContainsFunc(report.NodeHooks, func(sent fsm.NodeHookResult) bool {
 			return sent.Group == f.Group && sent.Hook == f.Hook && isFailure(sent)
@@ -123,29 +113,29 @@ func (r *Recorder) onHooksProposed(report *fsm.Report, err error) {
 
 // HasUnrecordedStopFailure reports whether a stop hook has failed on this node, and the replicated
 // state does not say so yet. A stopping node delays its exit for that.
-func (r *Recorder) HasUnrecordedStopFailure(current iter.Seq[HookResults]) bool {
-	report, _ := r.newHookReport(current)
+func (r *Recorder) HasUnrecordedStopFailure(local LocalResults) bool {
+	report, _ := r.hooks.newReport(local)
 	return slices.ContainsFunc(report.NodeHooks, isFailure)
 }
 
-// newHookReport returns the results of this node's hooks that the replicated state lacks, and whether
+// newReport returns the results of this node's hooks that the replicated state lacks, and whether
 // any hook has failed here.
-func (r *Recorder) newHookReport(current iter.Seq[HookResults]) (report fsm.Report, anyFailure bool) {
+func (h *hookReporter) newReport(local LocalResults) (report fsm.Report, anyFailure bool) {
 	activeResults := map[string]string{}
-	results := slices.Concat(r.hooks.stopFailures, r.hooks.startFailures)
-	for group := range current {
+	results := slices.Concat(h.stopFailures, h.startFailures)
+	for group := range local.HookResults() {
 		if group.ActiveKnown {
 			activeResults[group.Group] = group.ActiveError
 		}
-		if group.StopKnown && !slices.Contains(r.hooks.stopFailures, group.Stop) {
+		if group.StopKnown && !slices.Contains(h.stopFailures, group.Stop) {
 			results = append(results, group.Stop)
 		}
 		anyFailure = anyFailure || group.AnyFailed
 	}
-	if active := r.shared.State.NewHookReport(r.shared.Self.ID, activeResults); active != nil {
+	if active := h.shared.State.NewHookReport(h.shared.Self.ID, activeResults); active != nil {
 		report = *active
 	}
-	report.NodeHooks = r.shared.State.UnrecordedHookResults(results)
+	report.NodeHooks = h.shared.State.UnrecordedHookResults(results)
 	return report, anyFailure
 }
 

@@ -52,8 +52,8 @@ type Tick struct {
 	ClockJump time.Duration
 }
 
-// OnTick records the interruptions that a tick reveals.
-func (r *Recorder) OnTick(tick Tick) {
+// recordInterruptions records the interruptions that a tick reveals.
+func (r *Recorder) recordInterruptions(tick Tick) {
 	now := r.shared.Now
 	log := &r.interruptions
 	threshold := r.shared.Lease / 2 // a shorter interruption cannot explain an expired lease

@@ -29,6 +29,7 @@ type Recorder struct {
 	timings timingQueue
 	hooks   hookReporter
 	health  healthRecorder
+	outbox  outbox
 }
 
 // Links provides the lease protocol's measurements of the links to the voters.
@@ -40,42 +41,28 @@ type Links interface {
 
 // New returns the Recorder of a process that has observed nothing yet.
 func New(s *core.NodeState, links Links) *Recorder {
-	return &Recorder{
+	r := &Recorder{
 		shared:     s,
 		links:      links,
 		groups:     map[string]*Group{},
 		proposals:  map[string]proposal{},
 		peerClocks: map[fsm.InstanceID]*offsetBounds{},
-		health:     healthRecorder{checks: map[string]*observedCheck{}},
+		health:     healthRecorder{shared: s, checks: map[string]*observedCheck{}},
+		timings:    timingQueue{shared: s},
+		hooks:      hookReporter{shared: s},
 	}
+	r.outbox.streams = []stream{&r.hooks, &r.timings, &r.health}
+	return r
+}
+
+// OnTick is called once per renewal interval.
+func (r *Recorder) OnTick(tick Tick) {
+	r.recordInterruptions(tick)
+	r.outbox.due = true
 }
 
 // OnApplied is called for each new replicated state.
 func (r *Recorder) OnApplied() {
 	r.forgetRemovedPeers()
-	r.recheckRecordedFailures()
-}
-
-// OnProposed handles the result of proposing a report.
-func (r *Recorder) OnProposed(report *fsm.Report, err error) {
-	switch {
-	case len(report.Hooks)+len(report.NodeHooks) > 0:
-		r.onHooksProposed(report, err)
-	case len(report.HealthChanges) > 0:
-		r.onHealthProposed(err)
-	default:
-		r.onTimingsProposed(report, err)
-	}
-}
-
-// shouldDefer reports whether entries that only add to the event history must wait. They must
-// while a host with the whole log reaches a shared witness, but not this node, the leader. Any further
-// entry would cost that host the witness's vote, so it could not take over for the rest of the cut.
-func (r *Recorder) shouldDefer() bool {
-	s := r.shared
-	isCutOff := func(n fsm.Node) bool {
-		return n.Role == fsm.Member && s.IsCaughtUp(n.ID) && !s.HasMutualContact(n.ID) &&
-			s.ReachesMajority(s.Now, n.ID)
-	}
-	return s.Leader.Self && s.HasSharedWitness() && s.AnyOtherNode(isCutOff)
+	r.hooks.recheckRecordedFailures()
 }

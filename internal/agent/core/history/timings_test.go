@@ -135,14 +135,12 @@ func TestReportsAreBatched(t *testing.T) {
 	for i := range 2*maxReportItems + 1 {
 		s.Core.History.AddTimings(fsm.Report{Opened: []fsm.TakeoverTiming{{Group: "web", Epoch: uint64(i)}}})
 	}
-	var all []fsm.Report
-	for range 5 {
-		got := coretest.Reports(s.EffectsDuring(func() { s.Advance(2 * coretest.ReportDelay) }))
-		for i := range got {
-			s.Step(Proposed{Command: fsm.Command{Report: &got[i]}})
-		}
-		all = append(all, got...)
+	s.Advance(2 * coretest.ReportDelay)
+	for i := 0; i < 5 && i < len(coretest.Reports(s.Emitted)); i++ {
+		s.Step(Proposed{Command: fsm.Command{Report: &coretest.Reports(s.Emitted)[i]}})
+		s.Advance(2 * coretest.ReportDelay)
 	}
+	all := coretest.Reports(s.Emitted)
 	if len(all) != 3 || len(all[0].Opened) != maxReportItems || len(all[2].Opened) != 1 ||
 		all[2].Opened[0].Epoch != 2*maxReportItems {
 		t.Errorf("%d timings were proposed in %d reports, want 3 in order, with %d timings in the first and 1 in the last",

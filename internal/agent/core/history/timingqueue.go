@@ -22,9 +22,9 @@ const (
 
 // A timingQueue holds the failover timings that have not been recorded in the event history yet.
 type timingQueue struct {
+	shared     *core.NodeState
 	fsm.Report                  // content of the next reports
 	dueAt      election.Instant // earliest time to propose the next report
-	inFlight   bool
 }
 
 // AddTimings adds to the next event history report the groups that this host has begun serving, and
@@ -48,7 +48,7 @@ func (r *Recorder) AddTimings(add fsm.Report) {
 		}
 	}
 	if len(add.Opened)+len(add.Reopened)+len(add.Failed)+len(add.Lapsed) > 0 {
-		r.scheduleReport()
+		r.timings.schedule()
 		all := &r.timings
 		all.Lapsed = append(all.Lapsed, add.Lapsed...)
 		all.Opened = append(all.Opened, add.Opened...)
@@ -57,44 +57,28 @@ func (r *Recorder) AddTimings(add fsm.Report) {
 	}
 }
 
-// scheduleReport sets the time of the next report if none is pending. The delay lets the timings of
+// schedule sets the time of the next report if none is pending. The delay lets the timings of
 // many groups share one report.
-func (r *Recorder) scheduleReport() {
-	if q := &r.timings; q.isEmpty() {
-		q.dueAt = r.shared.Now.Add(reportDelay)
+func (q *timingQueue) schedule() {
+	if q.isEmpty() {
+		q.dueAt = q.shared.Now.Add(reportDelay)
 	}
 }
 
-// ProposeTimings proposes a Raft entry that adds the pending failover timings to the event history,
-// once they are due. Nothing else depends on the timings, so they can wait.
-func (r *Recorder) ProposeTimings() {
-	q := &r.timings
-	if q.inFlight || r.shared.Now < q.dueAt || r.shared.Leader.ID.IsZero() || r.shared.Stopping || q.isEmpty() {
-		return
+func (q *timingQueue) next(LocalResults) *fsm.Report {
+	if q.isEmpty() || q.shared.Now < q.dueAt || shouldDefer(q.shared) {
+		return nil
 	}
-	if r.shouldDefer() {
-		return
-	}
-	q.inFlight = true
-	r.shared.Emit(core.Propose{Command: fsm.Command{Report: &fsm.Report{
+	return &fsm.Report{
 		Opened:    reportChunk(q.Opened),
 		Reopened:  reportChunk(q.Reopened),
 		Committed: reportChunk(q.Committed),
 		Failed:    reportChunk(q.Failed),
 		Lapsed:    reportChunk(q.Lapsed),
-	}}})
+	}
 }
 
-// onTimingsProposed handles the result of proposing failover timings for the event history, and
-// schedules a retry if the proposal failed.
-func (r *Recorder) onTimingsProposed(sent *fsm.Report, err error) {
-	q := &r.timings
-	q.inFlight = false
-	if err != nil {
-		q.dueAt = r.shared.Now.Add(reportDelay)
-		return
-	}
-	q.dueAt = r.shared.Now
+func (q *timingQueue) onCommitted(sent *fsm.Report) {
 	q.Opened = q.Opened[len(sent.Opened):]
 	q.Committed = q.Committed[len(sent.Committed):]
 	q.Reopened = q.Reopened[len(sent.Reopened):]
