@@ -36,6 +36,13 @@ func (u *upgrade) raise() {
 	u.after(u.jitter(0, time.Second), u.raise)
 }
 
+// isolateOwner cuts off the host that holds the VIP, if there is one.
+func (u *upgrade) isolateOwner() {
+	if u.isolated = u.Holder(0); u.isolated != nil {
+		u.isolate(u.isolated.i)
+	}
+}
+
 // apply toggles on_quorum_loss: hold as an operator would. The leader may refuse the change.
 func (u *upgrade) apply() {
 	l := u.leader()
@@ -82,9 +89,7 @@ func TestUpgradeWhileOwnersHoldOn(t *testing.T) {
 		for range 40 {
 			switch n := u.rng.IntN(10); {
 			case n < 3 && u.isolated == nil:
-				if u.isolated = u.Holder(0); u.isolated != nil {
-					u.isolate(u.isolated.i)
-				}
+				u.isolateOwner()
 			case n < 5:
 				u.isolated = nil
 				u.healNetwork()
@@ -93,6 +98,10 @@ func TestUpgradeWhileOwnersHoldOn(t *testing.T) {
 				next = next[1:]
 				u.supported[h.node.ID] = fsm.Level
 				h.restart(u.jitter(0, time.Second))
+				// By chance alone, an owner is rarely isolated just before the format version rises.
+				if len(next) == 0 && u.isolated == nil && seed%4 == 1 {
+					u.isolateOwner()
+				}
 			default:
 				u.apply()
 			}
