@@ -50,7 +50,7 @@ func (b *offsetBounds) record(s *core.NodeState, r election.Renewal) {
 	lower := r.Stamp.At.Sub(s.Now)
 	b.lower = appendSample(b.lower, lower)
 	if age, ok := echoAge(s, r); ok {
-		b.upper = appendSample(b.upper, lower+age)
+		b.upper = appendSample(b.upper, lower+age+echoDrift(s, r))
 	} else {
 		b.upper = b.upper[:0]
 	}
@@ -64,6 +64,16 @@ func echoAge(s *core.NodeState, r election.Renewal) (time.Duration, bool) {
 	micros := int32(uint32(time.Duration(s.Now).Microseconds()) - counters.Echo) // the echo wraps around
 	age := time.Duration(micros) * time.Microsecond
 	return max(0, age), ok && age > -maxDrift && age <= s.Since(s.StartedAt)
+}
+
+// echoDrift returns by how much an echo may have run ahead. The peer advances it by its own clock
+// while it receives nothing from this node. That is negligible for less than a lease.
+func echoDrift(s *core.NodeState, r election.Renewal) time.Duration {
+	silence := r.ContactAge(s.Self.ID)
+	if silence < s.Lease {
+		return 0
+	}
+	return election.AddDriftMargin(silence) - silence
 }
 
 func appendSample(samples []time.Duration, d time.Duration) []time.Duration {
