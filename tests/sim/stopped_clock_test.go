@@ -62,10 +62,11 @@ func TestStoppedClockEndsAtFirstReply(t *testing.T) {
 		"default":                      nil,
 		"keep_connections_on_failover": keepOnFailover,
 	} {
-		if took := overlapAfterPause(t, lease, 0, pause, configure); took > lease/8 {
-			t.Errorf("%s: two hosts served the VIP for %v although the voters replied, want at most %v",
-				name, took, lease/8)
-		}
+		t.Run(name, func(t *testing.T) {
+			if took := overlapAfterPause(t, lease, 0, pause, configure); took > lease/8 {
+				t.Errorf("two hosts served the VIP for %v although the voters replied, want at most %v", took, lease/8)
+			}
+		})
 	}
 }
 
