@@ -97,9 +97,9 @@ func TestRecentBackends(t *testing.T) {
 		clear(f.onThisHost(f.refreshBackends()))
 		expect("after the guard has changed its copy", true)
 		svc.Status.LoadBalancer.Ingress = nil
-		time.Sleep(portWatchInterval - 1)
+		time.Sleep(portWatchInterval - time.Nanosecond)
 		expect("within the interval after the VIP is gone", true)
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		expect("after the interval", false)
 	})
 }
