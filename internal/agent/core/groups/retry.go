@@ -49,7 +49,8 @@ func (g *group) nextAttemptAt() (election.Instant, bool) {
 	}
 	if g.assignment().Owner.IsZero() && g.backoff.isActive() && startHook(g.service) != "" {
 		reason, _ := g.eligibility.report()
-		return g.backoff.endsAt(), reason == election.UnfitBackoff && eligibility.IsAllowed(g.shared.State, g.shared.Self, g.def)
+		isAllowed := eligibility.IsAllowed(g.shared.State, g.shared.Self, g.def)
+		return g.backoff.endsAt(), reason == election.UnfitBackoff && isAllowed
 	}
 	return g.restartAt()
 }
