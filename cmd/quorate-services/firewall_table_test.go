@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
@@ -8,6 +9,7 @@ import (
 	"net/netip"
 	"os/exec"
 	"slices"
+	"syscall"
 	"testing"
 	"time"
 
@@ -76,6 +78,10 @@ func sctpInit(from, to uint16) []byte {
 // send starts a connection to a port of the VIP. The UDP datagram needs several fragments.
 func (l *portLab) send(protocol string, port uint16) error {
 	to := netip.AddrPortFrom(l.vip, port).String()
+	if protocol == "tcp" {
+		sendSYN(to)
+		return nil
+	}
 	payload := make([]byte, 4000)
 	if protocol == "sctp" {
 		l.sctpPort++
@@ -83,16 +89,27 @@ func (l *portLab) send(protocol string, port uint16) error {
 		to = l.vip.String()
 		payload = sctpInit(l.sctpPort, port)
 	}
-	conn, err := net.DialTimeout(protocol, to, 200*time.Millisecond)
-	if protocol == "tcp" && err != nil {
-		return nil // nothing listens, so only the SYN matters
-	}
+	conn, err := net.Dial(protocol, to)
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
 	_, err = conn.Write(payload)
 	return err
+}
+
+// sendSYN attempts a TCP connection. Nothing listens, so only the SYN matters. The wait for a reply
+// starts once the socket exists, because a timeout could expire on a busy machine before the SYN is sent.
+func sendSYN(to string) {
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	dialer := net.Dialer{Control: func(_, _ string, _ syscall.RawConn) error {
+		time.AfterFunc(200*time.Millisecond, cancel)
+		return nil
+	}}
+	if conn, err := dialer.DialContext(ctx, "tcp", to); err == nil {
+		conn.Close()
+	}
 }
 
 // expect checks for each protocol whether a new connection to a port of the VIP is forwarded.
