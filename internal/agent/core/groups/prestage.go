@@ -39,16 +39,16 @@ func (p *prestage) margin() time.Duration {
 	return election.LeaseRecordMargin(p.shared.Lease, p.shared.Grace)
 }
 
-// beginAt returns from when the group may be prestaged, or false if that is not known yet. It follows
-// from the voters' replies. If the previous owner was lost, no replies are needed, because the leader
-// has already waited for that owner's lease to expire.
+// beginAt returns from when the group may be prestaged, or false if that is not known yet. The
+// arguments are the result of groupLease.earliestStart. If the previous owner was lost, the start need
+// not be known, because the leader has already waited for that owner's lease to expire.
 //
 // Installing without replies happens only once per assignment, because the voters might have
 // recorded a longer lease. It is also skipped if this node has already served the group under this
 // assignment, because a new owner might then be about to start.
-func (p *prestage) beginAt() (election.Instant, bool) {
-	if start, known := p.lease.earliestStart(); known {
-		return start.Add(-p.margin()), true
+func (p *prestage) beginAt(leaseStart election.Instant, isStartKnown bool) (election.Instant, bool) {
+	if isStartKnown {
+		return leaseStart.Add(-p.margin()), true
 	}
 	isFirstAttempt := p.lastEpoch != p.lifecycle.epoch && p.lifecycle.confirmedEpoch != p.lifecycle.epoch
 	return p.shared.Now, p.assignment().Reason == fsm.ReasonLost && isFirstAttempt
@@ -82,9 +82,9 @@ func (p *prestage) end() {
 // maybePrestage installs the group's addresses in advance, with their traffic blocked, if this node's
 // lease is about to start.
 func (g *group) maybePrestage() {
-	start, _ := g.lease.earliestStart()
+	start, isStartKnown := g.lease.earliestStart()
 	g.WakeAt(start)
-	from, known := g.prestage.beginAt()
+	from, known := g.prestage.beginAt(start, isStartKnown)
 	if !known || g.prestage.isStarted() || g.isAddressInUse() || !g.canPrestage() {
 		return
 	}
