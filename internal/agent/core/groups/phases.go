@@ -166,5 +166,5 @@ func (g *group) advanceClosing() {
 // isFinished reports whether the group has nothing left to do on this host: no addresses, connections
 // or hooks, and no release to repeat.
 func (g *group) isFinished() bool {
-	return g.lifecycle.phase == idle && !g.relay.isActive() && g.hooks.isQuiet() && g.shared.Now > g.lease.repeatUntil
+	return !g.lifecycle.isPresent() && g.hooks.isQuiet() && g.shared.Now > g.lease.repeatUntil
 }
