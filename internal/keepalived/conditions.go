@@ -15,8 +15,8 @@ import (
 )
 
 // This file reports the conditions under which keepalived ran a script and that the import cannot
-// preserve. docs/migrate.md lists all of them. Files on this host affect only the report, because
-// the output must be the same on every node.
+// preserve. docs/maintainers/import.md lists all of them. Files on this host affect only the
+// report, because the output must be the same on every node.
 
 // A program is the first word of a script or notify command.
 type program struct {

@@ -7,7 +7,7 @@ import (
 )
 
 // These limits bound the data that the translation builds from the expanded lines. Package conf
-// limits the expansion itself. All limits are listed in docs/migrate.md.
+// limits the expansion itself. All limits are listed in docs/maintainers/import.md.
 const (
 	maxTokens   = 1_000_000 // words and braces per node
 	maxFindings = 200_000

@@ -8,7 +8,7 @@ import (
 
 // These limits bound the time and memory spent on one node's files. A small file can expand into a
 // huge one, and the daemon reads the configuration of any process named keepalived. All limits are
-// listed in docs/migrate.md.
+// listed in docs/maintainers/import.md.
 const (
 	maxFile            = 4 << 20  // bytes per file
 	maxInput           = 16 << 20 // bytes in all files, counting each inclusion
