@@ -54,8 +54,8 @@ milliseconds:
   bound      until the VIPs were added to the interface
   announced  until the first gratuitous ARP or neighbour advertisement was sent
 
-If no running node saw the outage begin, the time is a lower bound and is marked "at least". See
-docs/monitoring.md for details.`,
+If no running node saw the outage begin, the time is a lower bound and is marked "at least".
+docs/monitoring.md says what can delay each phase, and docs/reasons.md lists the reasons.`,
 		Example: "  quorate events\n  quorate events -n 5 --group web\n" +
 			"  quorate events --since 1h --json | jq '.events[].reason'",
 		Args: noArgs,

@@ -50,7 +50,7 @@ type Event struct {
 	Group string `json:"group,omitempty"` // the group that the event is about
 	From  string `json:"from,omitempty"`  // the previous owner; absent if there was none
 	To    string `json:"to,omitempty"`    // the new owner; absent if there is none
-	// Why the owner changed; docs/monitoring.md lists the reasons.
+	// Why the owner changed; docs/reasons.md lists the reasons.
 	Reason string `json:"reason,omitempty"`
 	// The health checks that failed on the previous owner, if they caused the change.
 	Checks string `json:"checks,omitempty"`

@@ -27,7 +27,7 @@ type Outcome struct {
 	Successors []string `json:"successors,omitempty"`
 	// Number of further possible successors, from which the reporting node gets no reports.
 	MoreSuccessors int `json:"more_successors,omitempty"`
-	// Kind of the reason; absent if the result is healthy. docs/monitoring.md lists the codes.
+	// Kind of the reason; absent if the result is healthy. docs/reasons.md lists the codes.
 	Code   Code   `json:"code,omitempty"`
 	Reason string `json:"reason,omitempty"` // Human-readable reason for any result but healthy.
 	// Human-readable caveats that do not change the result.

@@ -35,7 +35,7 @@ func TestReasons(t *testing.T) {
 
 // TestReasonsInManual checks that the manual lists every reason.
 func TestReasonsInManual(t *testing.T) {
-	manual := must.Get(os.ReadFile("../../docs/monitoring.md"))(t)
+	manual := must.Get(os.ReadFile("../../docs/reasons.md"))(t)
 	names := slices.Collect(maps.Keys(reasons))
 	for u := range election.Unfit(255) {
 		if eligibility.Summary(u.String()) != "" {
@@ -44,7 +44,7 @@ func TestReasonsInManual(t *testing.T) {
 	}
 	for _, name := range names {
 		if !strings.Contains(string(manual), "| `"+name+"` |") {
-			t.Errorf("docs/monitoring.md has no row for the reason %s", name)
+			t.Errorf("docs/reasons.md has no row for the reason %s", name)
 		}
 	}
 }

@@ -72,7 +72,7 @@ type Decision struct {
 	At   time.Time `json:"at"`   // when the decision was made
 	From string    `json:"from"` // the previous owner
 	To   string    `json:"to"`   // the new owner
-	// The reason for the change, as listed in docs/monitoring.md.
+	// The reason for the change, as listed in docs/reasons.md.
 	Reason string `json:"reason,omitempty"`
 }
 
