@@ -45,7 +45,7 @@ func TestMailRecipe(t *testing.T) {
 	received := make(chan string, 1)
 	go func() { received <- receiveMail(l) }()
 
-	_, section, _ := strings.Cut(string(must.Get(os.ReadFile("../docs/recipes.md"))(t)), "## Email notifications")
+	_, section, _ := strings.Cut(string(must.Get(os.ReadFile("../docs/hooks.md"))(t)), "## Email notifications")
 	_, script, _ := strings.Cut(section, "```sh")
 	script, _, _ = strings.Cut(script, "```")
 	script = strings.NewReplacer("\n   ", "\n", "smtp://localhost", "smtp://"+l.Addr().String()).Replace(script)

@@ -30,8 +30,8 @@ var hints = map[remedy]string{
 	fixLeaveTmp:    hintMove + privateTmp + "=no" + hintEditUnit,
 	fixTestService: "test the service behind the VIP instead, or remove the health check",
 	fixOwnService:  "do this in a separate service, and start it with `systemctl start`",
-	fixSMTP: "send the message over SMTP instead, for example with curl; see \"Email notifications\" in " +
-		"docs/recipes.md",
+	fixSMTP: "send the message over SMTP instead, for example with curl; see " +
+		"docs/hooks.md#email-notifications",
 	fixWritePath:     "write to /run or /var instead, or add the path to ReadWritePaths" + hintEditUnit,
 	fixMountUnit:     "use a systemd mount unit, and start or stop it with systemctl",
 	fixRunAsRoot:     "remove user, so that the health check runs as root",
