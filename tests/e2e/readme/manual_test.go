@@ -43,10 +43,10 @@ func TestTutorialAndOperations(t *testing.T) {
 	followTutorial(t, s)
 	followMaintenance(t, s)
 
-	s.follow(t, "backup.md", "Back up the cluster configuration")
+	s.follow(t, "disaster-recovery.md", "Back up the cluster configuration")
 	s.run(t, "n1", addSecondGroup)
 	s.waitStatus(t, "the second group is added", hasGroups(2))
-	s.follow(t, "backup.md", "Restore a snapshot", promise{step: "n1# quorate status", owners: allHosts})
+	s.follow(t, "disaster-recovery.md", "Restore a snapshot", promise{step: "n1# quorate status", owners: allHosts})
 	s.waitStatus(t, "the restore removes the second group", hasGroups(1))
 
 	s.follow(t, "security.md", "Rotate the cluster key", promise{step: "n1# quorate keys rotate", owners: allHosts})
@@ -162,7 +162,7 @@ func TestDisasterRecovery(t *testing.T) {
 
 	s.run(t, "n1", addSecondGroup)
 	s.waitStatus(t, "the second group is added", hasGroups(2))
-	s.follow(t, "backup.md", "Back up the cluster configuration")
+	s.follow(t, "disaster-recovery.md", "Back up the cluster configuration")
 	for _, name := range allHosts {
 		s.destroy(t, name)
 	}
