@@ -113,7 +113,7 @@ func (a bootstrapAPI) createKey(ctx context.Context, size int) error {
 	}
 	if formed {
 		return fmt.Errorf("the Secret %s is missing, but the ConfigMap %s shows that a cluster exists. "+
-			"Restore the Secret; to start over, see \"Uninstall\" in docs/kubernetes.md",
+			"Restore the Secret; to start over, see \"Uninstall\" in docs/kubernetes/install.md",
 			keySecretName, membersConfigMap)
 	}
 	secret := &corev1.Secret{

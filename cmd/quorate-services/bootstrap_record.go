@@ -82,7 +82,7 @@ func (r founderRecord) resize(size int) (founderRecord, error) {
 	}
 	if len(r.Members) >= r.Size {
 		return r, fmt.Errorf("the nodes at %v may already have formed the cluster. Set firstMembers to %d; "+
-			"to start over, see \"Uninstall\" in docs/kubernetes.md", r.addresses(), r.Size)
+			"to start over, see \"Uninstall\" in docs/kubernetes/install.md", r.addresses(), r.Size)
 	}
 	r.Size = size
 	r.Members = r.Members[:min(size, len(r.Members))] // allowsList relies on the first entry
@@ -150,7 +150,8 @@ func (r founderRecord) plan(self founder, configured, members []string) (startPl
 	peers := seedPeers(self.Address, members, configured, r.addresses())
 	if len(peers) == 1 {
 		return startPlan{}, fmt.Errorf("this node may only join, but neither the ConfigMap %s nor the annotation %s "+
-			"on Secret %s names another node; see docs/kubernetes.md", membersConfigMap, foundersAnnotation, keySecretName)
+			"on Secret %s names another node; see docs/kubernetes/install.md",
+			membersConfigMap, foundersAnnotation, keySecretName)
 	}
 	return startPlan{peers: peers}, nil
 }

@@ -207,10 +207,10 @@ func TestAlertsAndManual(t *testing.T) {
 			t.Errorf("an alert uses the metric %s, which the controller does not export", name)
 		}
 	}
-	manual := string(must.Get(os.ReadFile("../../docs/kubernetes-services.md"))(t))
+	manual := string(must.Get(os.ReadFile("../../docs/kubernetes/services.md"))(t))
 	for _, name := range append(exported, regexp.MustCompile(`Quorate\w+`).FindAllString(rules, -1)...) {
 		if !strings.Contains(manual, "`"+name+"`") {
-			t.Errorf("docs/kubernetes-services.md does not mention the metric or alert %s", name)
+			t.Errorf("docs/kubernetes/services.md does not mention the metric or alert %s", name)
 		}
 	}
 	promtool, err := exec.LookPath("promtool")

@@ -177,7 +177,7 @@ func validateTemplate(template []byte, existing existingCluster) error {
 		return errors.New("role: no node could hold a VIP; remove the key")
 	case existing.needsPeers && !peersPattern.Match(template):
 		return errors.New("peers: the listed nodes may already have formed the cluster. Keep the key, and correct " +
-			"it if necessary; to start over, see \"Uninstall\" in docs/kubernetes.md")
+			"it if necessary; to start over, see \"Uninstall\" in docs/kubernetes/install.md")
 	case existing.name != "" && cfg.Cluster != existing.name:
 		return fmt.Errorf("cluster: with the name %q, a restarted node could not reach the running ones; "+
 			"set it to %q", cfg.Cluster, existing.name)

@@ -1,5 +1,6 @@
 # /etc/quorate/quorate.yaml for control-plane.yaml. The file is the same on all control-plane hosts:
-# each node uses its host name, and finds its own address in `peers`. See docs/kubernetes.md.
+# each node uses its host name, and finds its own address in `peers`.
+# See docs/kubernetes/control-plane.md.
 cluster: control-plane
 peers: [10.0.0.11:7950, 10.0.0.12:7950, 10.0.0.13:7950]
 key_file: /etc/quorate/cluster.key

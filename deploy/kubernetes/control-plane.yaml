@@ -1,6 +1,6 @@
 # A static pod that holds the control plane's VIP. It does not use the API server, because clients
 # need this VIP to reach the API server. Copy it to the static pod directory of each control-plane
-# host. See "Control-plane VIP" in docs/kubernetes.md.
+# host. See docs/kubernetes/control-plane.md.
 apiVersion: v1
 kind: Pod
 metadata:

@@ -4,7 +4,7 @@
 #   recover.sh NODE                 shows what would be done, and changes nothing
 #   recover.sh NODE --yes n1,n2     makes NODE the only member
 #
-# All daemons must be stopped. Follow "Recover from a lost majority" in docs/kubernetes.md.
+# All daemons must be stopped. Follow "Recover from a lost majority" in docs/kubernetes/install.md.
 # NAMESPACE is the namespace of the DaemonSet (default: quorate).
 set -eu
 case ${1:--} in -*)

@@ -1,6 +1,7 @@
 package kubernetes
 
 import (
+	"bytes"
 	"maps"
 	"net/netip"
 	"os"
@@ -26,17 +27,30 @@ const routerConfig = `router bgp 65001
  neighbor 10.0.0.3 remote-as 64512
 `
 
-// TestBGPRecipe follows docs/kubernetes-bgp.md, with FRR as the router and client. There are no
+// readBGPRecipe returns the two YAML blocks of the manual's BGP recipe.
+func readBGPRecipe(t *testing.T) (values, service []byte) {
+	t.Helper()
+	const page, heading = "docs/kubernetes/services.md", "## Announce a Service with BGP"
+	text := must.Get(os.ReadFile(repoRoot + "/" + page))(t)
+	_, recipe, found := bytes.Cut(text, []byte("\n"+heading+"\n"))
+	if !found {
+		t.Fatalf("%s has no heading %q", page, heading)
+	}
+	recipe, _, _ = bytes.Cut(recipe, []byte("\n## "))
+	blocks := regexp.MustCompile("(?s)```yaml\n(.*?) *```").FindAllSubmatch(recipe, -1)
+	if len(blocks) != 2 {
+		t.Fatalf("the recipe has %d YAML blocks, want the Helm values and the Service", len(blocks))
+	}
+	return blocks[0][1], blocks[1][1]
+}
+
+// TestBGPRecipe follows the manual's BGP recipe, with FRR as the router and client. There are no
 // kubelets, so the test copies the chart's configuration into the nodes' files and restarts them.
 func TestBGPRecipe(t *testing.T) {
 	if *programs == "" {
 		t.Skip("this test needs the Kubernetes programs; run make kubernetes-test")
 	}
-	page := must.Get(os.ReadFile(repoRoot + "/docs/kubernetes-bgp.md"))(t)
-	blocks := regexp.MustCompile("(?s)```yaml\n(.*?) *```").FindAllSubmatch(page, -1)
-	if len(blocks) != 2 {
-		t.Fatalf("the recipe has %d YAML blocks, want the Helm values and the Service", len(blocks))
-	}
+	values, service := readBGPRecipe(t)
 	k := startKubeCluster(t, *programs)
 	router := must.Get(k.Lab.AddHost("router", 111))(t)
 	must.Do(t, router.Do(exec.Command("ip", "address", "add", "10.0.0.254/24", "dev", "eth0").Run))
@@ -44,13 +58,13 @@ func TestBGPRecipe(t *testing.T) {
 	k.createService("lan", nil, "n1", "n2", "n3")
 	lanVIP := k.awaitVIP("lan")
 
-	config := k.renderConfig(blocks[0][1])
+	config := k.renderConfig(values)
 	for _, n := range k.Nodes {
 		k.restartWith(n, config)
 	}
 	first := k.Nodes[0]
 	must.Get(lab.RunCLIOn(t.Context(), first.Host, first.Binary, "apply", first.Config, "--socket", first.Socket))(t)
-	k.post(services, parseYAML(t, blocks[1][1]))
+	k.post(services, parseYAML(t, service))
 	k.post(endpoints, k.endpointSlice("web", "n2", "n3"))
 
 	vip := netip.MustParseAddr("10.99.0.1")

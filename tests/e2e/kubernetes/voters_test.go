@@ -9,7 +9,7 @@ import (
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
-// TestShrinkNodePool follows docs/kubernetes-voters.md. It ends with half of the nodes gone.
+// TestShrinkNodePool follows docs/kubernetes/install.md. It ends with half of the nodes gone.
 func TestShrinkNodePool(t *testing.T) {
 	in := &installation{podLab: startPodLab(t)}
 	in.run("kubectl", "label", "node", "n1", "pool=system")

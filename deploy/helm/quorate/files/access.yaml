@@ -1,4 +1,4 @@
-# The permissions of quorate-services. docs/kubernetes-services.md explains each of them, and
+# The permissions of quorate-services. docs/maintainers/kubernetes.md explains each of them, and
 # admission.yaml restricts the changes that the account can make to Services.
 apiVersion: v1
 kind: ServiceAccount
