@@ -151,9 +151,10 @@ type part struct {
 func (b *benchmark) parts() []part {
 	return []part{
 		{"one address, at the heartbeat of the default lease", 0.2, b.faultsAt(baseHeartbeat)},
-		{"one address, at a heartbeat of 50 ms", 0.32, b.faultsAt(fastHeartbeat)},
-		{cableTitle, 0.38, b.cable},
-		{"idle", 0.54, b.idle},
+		{toleranceTitle, 0.27, b.tolerance},
+		{"one address, at a heartbeat of 50 ms", 0.34, b.faultsAt(fastHeartbeat)},
+		{cableTitle, 0.4, b.cable},
+		{"idle", 0.55, b.idle},
 		{"many addresses", 0.63, b.takeOvers},
 		{"a routed fabric", 0.73, b.fabric},
 		{connectionsTitle, 0.86, b.connections},

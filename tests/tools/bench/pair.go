@@ -144,12 +144,7 @@ func (p *pair) inject(fault string) (undo func() error, err error) {
 	h := p.hosts[0]
 	r := p.routers[0]
 	each := func(f func(*lab.Process) error) func() error {
-		return func() (err error) {
-			for _, proc := range r.processes() {
-				err = errors.Join(err, f(proc))
-			}
-			return err
-		}
+		return func() error { return forEach(r.processes(), f) }
 	}
 	restart := func() error { return errors.Join(r.clean(), r.start()) }
 	switch fault {
@@ -167,6 +162,14 @@ func (p *pair) inject(fault string) (undo func() error, err error) {
 		return func() error { return r.lowerPriority(false) }, r.lowerPriority(true)
 	}
 	return nil, fmt.Errorf("unknown fault %q", fault)
+}
+
+// forEach calls f for every process, even if a call fails.
+func forEach(processes []*lab.Process, f func(*lab.Process) error) (err error) {
+	for _, p := range processes {
+		err = errors.Join(err, f(p))
+	}
+	return err
 }
 
 // A keepalived is a router that runs the installed keepalived.

@@ -182,20 +182,11 @@ func (s *site) runTrial(ctx context.Context, d disturbance) (pauseTrial, error) 
 	if !ok {
 		return trial, errors.New("the VIP is down before the disturbance")
 	}
-	// After two VRRP masters, the client's ARP cache can still name the one that stepped down.
-	flush := exec.CommandContext(ctx, "ip", "-n", s.client.Namespace(), "neigh", "flush", "to",
-		lab.VIP4.Addr().String())
-	if out, err := flush.CombinedOutput(); err != nil {
-		return trial, fmt.Errorf("flush the client's ARP cache: %w: %s", err, out)
-	}
-	conn, err := s.client.StartStreams([]netip.Addr{lab.VIP4.Addr()}, 1, 1, echoInterval)
+	conn, err := connectToVIP(ctx, s.client)
 	if err != nil {
 		return trial, err
 	}
 	defer func() { _ = conn.Close() }() // a failure is a result, which survives reports
-	if !survives(ctx, conn) {
-		return trial, errors.New("the connection failed before the disturbance")
-	}
 	from := lab.Now()
 	if err := d.run(ctx, s, owner); err != nil {
 		return trial, err
@@ -211,6 +202,23 @@ func (s *site) runTrial(ctx context.Context, d disturbance) (pauseTrial, error) 
 	trial.DowntimeMS = millis(lab.Outage(trace.Replies, from, to).Length())
 	trial.TwoOwnersMS = millis(lab.TotalLength(lab.Overlaps([]lab.Trace{trace})))
 	return trial, errors.Join(ctx.Err(), s.probe.Err())
+}
+
+// connectToVIP opens a connection from client to the VIP, and waits until it has carried data.
+func connectToVIP(ctx context.Context, client *lab.Host) (*lab.TCPStreams, error) {
+	// After two VRRP masters, the client's ARP cache can still name the one that stepped down.
+	flush := exec.CommandContext(ctx, "ip", "-n", client.Namespace(), "neigh", "flush", "to", lab.VIP4.Addr().String())
+	if out, err := flush.CombinedOutput(); err != nil {
+		return nil, fmt.Errorf("flush the client's ARP cache: %w: %s", err, out)
+	}
+	conn, err := client.StartStreams([]netip.Addr{lab.VIP4.Addr()}, 1, 1, echoInterval)
+	if err != nil {
+		return nil, err
+	}
+	if !survives(ctx, conn) {
+		return nil, errors.Join(errors.New("the connection failed before the disturbance"), conn.Close())
+	}
+	return conn, nil
 }
 
 // survives reports whether the connection echoes further data.
