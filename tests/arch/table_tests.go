@@ -108,6 +108,11 @@ var testPackages = []packageSpec{
 		purpose: "a fake cluster for tests of scripts that call the CLI",
 	},
 	{
+		path:    "tests/testutil/manual",
+		layer:   layerTests,
+		purpose: "the pages of the documentation, for tests that check them",
+	},
+	{
 		path:    "tests/testutil/must",
 		layer:   layerTests,
 		purpose: "helpers that fail a test on a setup error",

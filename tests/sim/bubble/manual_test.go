@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -20,6 +19,7 @@ import (
 	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/tests/testutil/coretest"
+	"github.com/quorate/quorate/tests/testutil/manual"
 	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/tests/testutil/tier"
 	"github.com/quorate/quorate/vipctl"
@@ -58,8 +58,8 @@ func readManualExamples(t *testing.T) (examples []manualExample) {
 		"peers: [10.0.0.1:7950, 10.0.0.2:7950, 10.0.0.3:7950]\n" +
 		"key_file: /etc/quorate/cluster.key"
 	yamlBlock := regexp.MustCompile("(?s)( *)```yaml(\n.*?) *```")
-	for _, path := range append(must.Get(filepath.Glob("../../../docs/*.md"))(t), "../../../README.md") {
-		page := string(must.Get(os.ReadFile(path))(t))
+	for _, p := range manual.Read(t, "../../../docs/*.md", "../../../docs/kubernetes", "../../../README.md") {
+		page := p.Text
 		for _, m := range yamlBlock.FindAllStringSubmatchIndex(page, -1) {
 			indent := page[m[2]:m[3]]
 			block := page[m[4]:m[5]]
@@ -71,7 +71,7 @@ func readManualExamples(t *testing.T) (examples []manualExample) {
 				text = clusterKeys + text
 			}
 			line := 1 + strings.Count(page[:m[0]], "\n")
-			examples = append(examples, manualExample{fmt.Sprintf("%s:%d", filepath.Base(path), line), text})
+			examples = append(examples, manualExample{fmt.Sprintf("%s:%d", filepath.Base(p.Path), line), text})
 		}
 	}
 	if len(examples) == 0 {
