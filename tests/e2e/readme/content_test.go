@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/quorate/quorate/tests/testutil/manual"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -41,15 +42,34 @@ func TestTestedKernels(t *testing.T) {
 	}
 }
 
-// TestNoDeveloperDetails checks that the pages for users name no Go tests, and no commits in their
-// headings.
+// userPages returns the READMEs and the pages of the manual that are meant for operators.
+func userPages(t *testing.T) []manual.Page {
+	t.Helper()
+	return slices.DeleteFunc(manual.Read(t, english, chinese, docsDir), manual.Page.ForMaintainers)
+}
+
+// TestNoDeveloperDetails checks that the pages for users name no Go tests.
 func TestNoDeveloperDetails(t *testing.T) {
 	comment := regexp.MustCompile(`(?s)<!--.*?-->`)
-	detail := regexp.MustCompile(`(?m)\bgo test\b|\b(?:Test|Benchmark)[A-Z]\w+|^#+ .*\b[0-9a-f]{7,40}\b`)
-	for _, path := range must.Get(filepath.Glob("../../../docs/*.md"))(t) {
-		text := comment.ReplaceAllString(string(must.Get(os.ReadFile(path))(t)), "")
-		if got := detail.FindAllString(text, -1); got != nil {
-			t.Errorf("%s contains %q, want such details only in docs/maintainers", path, got)
+	detail := regexp.MustCompile(`\bgo test\b|\b(?:Test|Benchmark)[A-Z]\w+`)
+	for _, page := range userPages(t) {
+		if got := detail.FindAllString(comment.ReplaceAllString(page.Text, ""), -1); got != nil {
+			t.Errorf("%s contains %q, want such details only in docs/maintainers", page.Path, got)
+		}
+	}
+}
+
+// TestEarlierBuildsInOnePlace checks that no page for users but upgrade.md describes earlier builds.
+// The only other commit that a page may name is the measured one, which follows a dot in a version.
+func TestEarlierBuildsInOnePlace(t *testing.T) {
+	mention := regexp.MustCompile(`(?i)\b(?:earlier|older|previous)\s+(?:builds?|releases?|versions?)\b|` +
+		`(?:^|[^.\w])[0-9a-f]{7,8}\b`)
+	for _, page := range userPages(t) {
+		if filepath.Base(page.Path) == "upgrade.md" {
+			continue
+		}
+		if got := mention.FindAllString(page.Prose(), -1); got != nil {
+			t.Errorf("%s contains %q, want earlier builds only in upgrade.md", page.Path, got)
 		}
 	}
 }

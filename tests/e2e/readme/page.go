@@ -81,17 +81,21 @@ func links(text string) (out []string) {
 	return out
 }
 
-// anchors returns the set of link anchors for the headings of a Markdown page.
+// anchors returns the set of link anchors of a Markdown page: its headings and its HTML anchors.
 func anchors(text string) map[string]bool {
 	out := map[string]bool{}
 	for _, m := range headingPattern.FindAllStringSubmatch(codeBlockPattern.ReplaceAllString(text, ""), -1) {
 		name := strings.ToLower(strings.ReplaceAll(m[1], " ", "-"))
 		out[notInAnchor.ReplaceAllString(name, "")] = true
 	}
+	for _, m := range htmlAnchor.FindAllStringSubmatch(text, -1) {
+		out[m[1]] = true
+	}
 	return out
 }
 
 var (
+	htmlAnchor     = regexp.MustCompile(`<a id="([^"]+)">`)
 	linkPattern    = regexp.MustCompile(`\]\(([^)\s]+)\)`)
 	headingPattern = regexp.MustCompile(`(?m)^#+ (.+)$`)
 	notInAnchor    = regexp.MustCompile(`[^\pL\pN_-]`)

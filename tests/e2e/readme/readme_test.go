@@ -35,13 +35,12 @@ var notRun = map[string]string{
 // hostsByComment maps the start of a command's trailing comment to the hosts that must run it.
 var hostsByComment = map[string][]int{"on each host": {1, 2, 3}, "on the first host:": {1}, "on the other hosts:": {2, 3}}
 
-// TestSameCommands checks that the READMEs have the same commands. The Docker Compose commands,
-// which only the Chinese README has, must match those on the examples' own pages.
+// TestSameCommands checks that the READMEs have the same commands.
 func TestSameCommands(t *testing.T) {
 	en := mustRead(t, english)
 	zh := mustRead(t, chinese)
-	if len(zh.commands) < len(en.commands) {
-		t.Fatalf("%s has %d commands, want at least the %d of %s", chinese, len(zh.commands), len(en.commands), english)
+	if len(zh.commands) != len(en.commands) {
+		t.Fatalf("%s has %d commands, want the %d of %s", chinese, len(zh.commands), len(en.commands), english)
 	}
 	for i, c := range en.commands {
 		if z := zh.commands[i]; z.line != c.line || z.output != c.output {
@@ -57,6 +56,12 @@ func TestSameCommands(t *testing.T) {
 			t.Errorf("%s lacks the inline command `%s` of %s", chinese, c, english)
 		}
 	}
+}
+
+// TestChineseWalkthroughs checks that the Docker Compose commands of the Chinese walkthroughs are
+// those on the examples' own pages, which `make compose-test` runs.
+func TestChineseWalkthroughs(t *testing.T) {
+	const walkthroughs = docsDir + "/compose.zh.md"
 	files := must.Get(filepath.Glob("../../../deploy/compose/*/README.md"))(t)
 	known := map[string]bool{}
 	for _, f := range files {
@@ -64,9 +69,13 @@ func TestSameCommands(t *testing.T) {
 			known[c.line] = true
 		}
 	}
-	for _, c := range zh.commands[len(en.commands):] {
+	commands := mustRead(t, walkthroughs).commands
+	if len(commands) < 20 {
+		t.Errorf("%s has %d commands, want at least 20", walkthroughs, len(commands))
+	}
+	for _, c := range commands {
 		if !known[c.line] && !strings.HasPrefix(c.line, "cd deploy/compose/") {
-			t.Errorf("%s has the command %q, which is in no deploy/compose/*/README.md", chinese, c.line)
+			t.Errorf("%s has the command %q, which is in no deploy/compose/*/README.md", walkthroughs, c.line)
 		}
 	}
 }
