@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"net/netip"
 	"time"
 
 	"github.com/quorate/quorate/tests/e2e/lab"
@@ -19,16 +18,10 @@ const (
 )
 
 // cable measures the downtime when the owner's cable is pulled and a second network remains.
-func (b *benchmark) cable(ctx context.Context, until time.Time) (err error) {
-	k, err := b.startKeepalived(ctx, baseHeartbeat, priorities[nameTuned], [][]netip.Prefix{{lab.VIP4}})
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, k.close()) }()
+func (b *benchmark) cable(ctx context.Context, until time.Time) error {
 	all := []namedContender{
 		{name: nameOwnerFollows, contender: twoNetworks{b, false}},
 		{name: nameOwnerLeads, contender: twoNetworks{b, true}},
-		{name: nameTuned, contender: k},
 	}
 	var results report
 	defer func() { b.Cable = results.Series }()

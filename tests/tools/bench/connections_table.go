@@ -76,7 +76,7 @@ func countCell(counts []float64) string {
 	if lowest == highest {
 		return median
 	}
-	return fmt.Sprintf("%s (%s to %s)", median, formatCount(lowest), formatCount(highest))
+	return fmt.Sprintf("%s (%s–%s)", median, formatCount(lowest), formatCount(highest))
 }
 
 // formatCount formats a non-negative number with thousands separators.

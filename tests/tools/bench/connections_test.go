@@ -15,16 +15,16 @@ func TestMoveRow(t *testing.T) {
 	}{
 		{
 			[]moveTrial{{moveScenario: moveScenario{Connections: 10}, DowntimeMS: 8, Reset: 10}},
-			"default | 10 | 8 ms (8 ms to 8 ms) | 10 | - | -",
+			"default | 10 | 8 ms (8–8) | 10 | - | -",
 		},
 		{
 			[]moveTrial{kept, kept},
-			"`keep_connections` | 50,000 | 9 ms (9 ms to 9 ms) | 0 | 50,000 | 21 ms (21 ms to 21 ms)",
+			"`keep_connections` | 50,000 | 9 ms (9–9) | 0 | 50,000 | 21 ms (21–21)",
 		},
 		{
 			[]moveTrial{kept, broken, kept},
-			"`keep_connections` | 50,000 | 9 ms (9 ms to 400 ms); two owners for 5 ms | 0 (0 to 49,000) | " +
-				"50,000 (3 to 50,000) | **lost in 1 of 3 runs**",
+			"`keep_connections` | 50,000 | 9 ms (9–400); two owners for 5 ms | 0 (0–49,000) | " +
+				"50,000 (3–50,000) | **lost in 1 of 3 runs**",
 		},
 	} {
 		if got := strings.Join(new(report).moveRow(tt.trials), " | "); got != tt.want {

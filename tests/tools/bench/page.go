@@ -20,7 +20,7 @@ func (r *report) writePage(path string) error {
 	}
 	rendered := map[string]string{}
 	for _, s := range sections {
-		text, err := s.render(r)
+		text, err := s.render(r, nil)
 		if err != nil {
 			return fmt.Errorf("write %s: %w", path, err)
 		}
@@ -34,8 +34,8 @@ func (r *report) writePage(path string) error {
 	chartPath := strings.TrimSuffix(path, filepath.Ext(path)) + ".svg"
 	err = t.Execute(&b, map[string]any{
 		"Machine": r.Machine, "Took": r.Took, "Picture": filepath.Base(chartPath),
-		"Slower": r.slowerTable(), "Faults": r.faultTable(baseHeartbeat), "Sizes": r.sizeTable(), "Idle": r.idleTable(),
-		"Fabric": r.fabricTable(), "Runs": r.runs(), "Summary": r.summary(), "Sections": rendered,
+		"Faults": r.faultTable(baseHeartbeat), "Sizes": r.sizeTable(), "Idle": r.idleTable(),
+		"Fabric": r.fabricTable(), "Runs": r.runs(), "Sections": rendered,
 	})
 	if err != nil {
 		return fmt.Errorf("write %s: %w", path, err)
@@ -44,48 +44,4 @@ func (r *report) writePage(path string) error {
 		return err
 	}
 	return os.WriteFile(chartPath, []byte(r.chart()), 0o644)
-}
-
-// summary returns the headline results as a Markdown list. It omits those that were not measured.
-func (r *report) summary() string {
-	var b strings.Builder
-	find := func(who, what string) *Series { return r.find(who, what, millis(baseHeartbeat), 1) }
-	for _, item := range []struct{ fault, title string }{
-		{"cut", "Failover after a host failure"},
-		{"move", "A planned move"},
-	} {
-		q := find(nameQuorate, item.fault)
-		k := find(nameKeepalived, item.fault)
-		tuned := find(nameTuned, item.fault)
-		if q != nil && k != nil && tuned != nil {
-			fmt.Fprintf(&b, "- **%s** takes %s. Tuned keepalived takes %s, and untuned keepalived %s.\n", item.title,
-				formatValue(q.median(), "ms"), formatValue(tuned.median(), "ms"), formatValue(k.median(), "ms"))
-		}
-	}
-	fmt.Fprintf(&b, "- **Two owners at once**, however briefly, occurred in %s with quorate, "+
-		"in %s with tuned keepalived, and in %s with untuned keepalived.\n",
-		r.splitBrainCount(nameQuorate), r.splitBrainCount(nameTuned), r.splitBrainCount(nameKeepalived))
-	cpu := find(nameQuorate, "idle owner")
-	memory := find(nameQuorate, "idle owner"+memorySuffix)
-	if cpu != nil && memory != nil {
-		fmt.Fprintf(&b, "- **An idle owner** of one group uses %s of a CPU core and %s of memory.\n",
-			formatValue(cpu.median(), "%"), formatValue(memory.median(), "MB"))
-	}
-	return b.String()
-}
-
-// splitBrainCount returns how many of the measured scenarios had two owners in at least one run.
-func (r *report) splitBrainCount(who string) string {
-	var measured, split int
-	for _, fault := range faults {
-		s := r.find(who, fault, millis(baseHeartbeat), 1)
-		if s == nil {
-			continue
-		}
-		measured++
-		if s.twoOwners() > 0 {
-			split++
-		}
-	}
-	return fmt.Sprintf("%d of %s", split, pluralize(measured, "scenario"))
 }

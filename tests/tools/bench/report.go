@@ -99,7 +99,7 @@ func (r *report) splitBrainError() error {
 		}
 	}
 	for _, s := range r.Cable {
-		if two := s.twoOwners(); s.Who != nameTuned && two > 0 {
+		if two := s.twoOwners(); two > 0 {
 			errs = append(errs, fmt.Errorf("pulled cable with a second network: two owners for %s",
 				formatValue(two, "ms")))
 		}

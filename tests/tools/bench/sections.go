@@ -16,10 +16,12 @@ var (
 	pausesText string
 	//go:embed connections.tmpl
 	connectionsText string
+	//go:embed results.tmpl
+	resultsText string
 )
 
-// A section is a section of the page that one part of the benchmark measures. It states its own
-// date and machine, so it can be updated without the rest of the page.
+// A section is a section of the page that one part of the benchmark measures. It can be updated
+// without the rest of the page, and then states its own date and machine.
 type section struct {
 	title string               // of the part
 	text  string               // the template, whose first line is the heading
@@ -53,14 +55,18 @@ func (s section) heading() string {
 	return line + "\n"
 }
 
-// render returns the section's Markdown with the results in r.
-func (s section) render(r *report) (string, error) {
+// render returns the section's Markdown with the results in r. own describes the run if it is not
+// that of the rest of the page, and is nil otherwise.
+func (s section) render(r *report, own *machine) (string, error) {
 	t, err := template.New(s.title).Parse(s.text)
 	if err != nil {
 		return "", err
 	}
+	if _, err := t.New("results").Parse(resultsText); err != nil {
+		return "", err
+	}
 	var b strings.Builder
-	err = t.Execute(&b, map[string]any{"Machine": r.Machine, "Table": s.table(r), "Runs": s.runs(r)})
+	err = t.Execute(&b, map[string]any{"Machine": own, "Table": s.table(r), "Runs": s.runs(r)})
 	return b.String(), err
 }
 
@@ -72,7 +78,7 @@ func (r *report) updateSections(path string) error {
 	}
 	page := string(old)
 	for _, s := range r.measuredSections() {
-		text, err := s.render(r)
+		text, err := s.render(r, &r.Machine)
 		if err != nil {
 			return fmt.Errorf("update %s: %w", path, err)
 		}

@@ -18,7 +18,7 @@ func TestWritePage_oneSection(t *testing.T) {
 	}{
 		cableTitle: {
 			report{Cable: []Series{{Who: nameOwnerLeads, Values: []float64{987}}}},
-			"987 ms (987 ms to 987 ms)",
+			"987 ms (987–987)",
 		},
 		pausesTitle: {
 			report{Pauses: []pauseTrial{{Who: pauseContenders[0].name, What: disturbances[0].name, DowntimeMS: 987}}},
@@ -26,7 +26,7 @@ func TestWritePage_oneSection(t *testing.T) {
 		},
 		connectionsTitle: {
 			report{Moves: []moveTrial{{moveScenario: moveScenarios[0], DowntimeMS: 987}}},
-			"987 ms (987 ms to 987 ms)",
+			"987 ms (987–987)",
 		},
 	}
 	old := string(must.Get(os.ReadFile("../../../docs/performance.md"))(t))
@@ -36,7 +36,7 @@ func TestWritePage_oneSection(t *testing.T) {
 			r := &tt.results
 			r.Machine.Date = "2001-02-03"
 			updated := writePageOver(t, r, old)
-			for _, want := range []string{tt.want, "2001-02-03 with 1 run per"} {
+			for _, want := range []string{tt.want, "based on 1 run", "on its own, on 2001-02-03"} {
 				if !strings.Contains(updated, want) {
 					t.Errorf("after writePage with only this section, the page does not contain %q", want)
 				}

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -10,27 +9,16 @@ import (
 	"unicode/utf8"
 )
 
-// formatValue formats a measurement with its unit. Values below 20 get one decimal place.
-func formatValue(v float64, unit string) string {
+// formatValue formats a measurement with its unit.
+func formatValue(v float64, unit string) string { return formatNumber(v) + " " + unit }
+
+// formatNumber formats a measurement. Values below 20 get one decimal place.
+func formatNumber(v float64) string {
 	digits := 1
 	if v >= 20 {
 		digits = 0
 	}
-	return strings.TrimSuffix(strconv.FormatFloat(v, 'f', digits, 64), ".0") + " " + unit
-}
-
-// formatMedian formats the median of s and, if there were two owners, for how long.
-func formatMedian(s *Series, unit string) string {
-	switch two := s.twoOwners(); {
-	case two == 0:
-		return formatValue(s.median(), unit)
-	case two >= millis(faultDuration)/2 && s.What == "freeze":
-		return formatValue(s.median(), unit) + ", and two owners until the daemon resumes"
-	case two >= millis(faultDuration)/2:
-		return formatValue(s.median(), unit) + ", and two owners until an operator intervenes"
-	default:
-		return fmt.Sprintf("%s, and up to %s with two owners", formatValue(s.median(), unit), formatValue(two, "ms"))
-	}
+	return strings.TrimSuffix(strconv.FormatFloat(v, 'f', digits, 64), ".0")
 }
 
 func pluralize(n int, what string) string {
@@ -65,20 +53,34 @@ func markdownTable(rows [][]string) string {
 	return b.String()
 }
 
-// faultTable returns the downtime of each contender for each fault at the given heartbeat interval.
+// faultTable returns the downtime of each contender for each fault at the given heartbeat interval,
+// and the longest pause that a connection survives, if that was measured.
 func (r *report) faultTable(heartbeat time.Duration) string {
-	rows := [][]string{{"Downtime when", nameQuorate, nameKeepalived, nameTuned, nameFRR, "Ratio of quorate to tuned"}}
+	rows := [][]string{append([]string{"Downtime when"}, contenders...)}
 	for _, f := range faults {
-		q := r.find(nameQuorate, f, millis(heartbeat), 1)
-		k := r.find(nameTuned, f, millis(heartbeat), 1)
-		row := []string{faultNames[f], r.cell(q), r.cell(r.find(nameKeepalived, f, millis(heartbeat), 1)), r.cell(k),
-			r.cell(r.find(nameFRR, f, millis(heartbeat), 1)), "-"}
-		if q != nil && k != nil && k.median() >= 10 {
-			row[5] = fmt.Sprintf("%.2f", q.median()/k.median())
+		row := []string{faultNames[f]}
+		for _, who := range contenders {
+			row = append(row, r.cell(r.find(who, f, millis(heartbeat), 1)))
 		}
 		rows = append(rows, row)
 	}
+	if r.find(nameQuorate, toleranceTitle, millis(heartbeat), 1) != nil {
+		rows = append(rows, r.toleranceRow(heartbeat))
+	}
 	return markdownTable(rows)
+}
+
+// toleranceRow returns the longest pause that a connection survives with each contender.
+func (r *report) toleranceRow(heartbeat time.Duration) []string {
+	row := []string{"**Longest pause of the owner that a connection survives**"}
+	for _, who := range contenders {
+		cell := "-"
+		if s := r.find(who, toleranceTitle, millis(heartbeat), 1); s != nil {
+			cell = formatValue(s.median(), "ms")
+		}
+		row = append(row, cell)
+	}
+	return row
 }
 
 var faultNames = map[string]string{
@@ -94,8 +96,8 @@ func (r *report) cell(s *Series) string {
 	if s == nil {
 		return "-"
 	}
-	text := fmt.Sprintf("%s (%s to %s)",
-		formatValue(s.median(), "ms"), formatValue(slices.Min(s.Values), "ms"), formatValue(slices.Max(s.Values), "ms"))
+	text := fmt.Sprintf("%s (%s–%s)",
+		formatValue(s.median(), "ms"), formatNumber(slices.Min(s.Values)), formatNumber(slices.Max(s.Values)))
 	if two := s.twoOwners(); two > 0 {
 		text += fmt.Sprintf("; two owners for %s", formatValue(two, "ms"))
 	}
@@ -118,7 +120,7 @@ func (r *report) table() string {
 
 // sizeTable returns the failover times with many VIPs.
 func (r *report) sizeTable() string {
-	rows := [][]string{{"VIPs", "Time", nameQuorate, nameKeepalived, "Ratio"}}
+	rows := [][]string{{"VIPs", "Time", nameQuorate, nameKeepalived}}
 	for _, size := range sizes {
 		n := size.addresses
 		for _, what := range []string{"cut to last", "first to last", "first to announced"} {
@@ -127,8 +129,7 @@ func (r *report) sizeTable() string {
 			if q == nil || k == nil {
 				continue
 			}
-			ratio := fmt.Sprintf("%.2f", q.median()/k.median())
-			rows = append(rows, []string{size.String(), sizeNames[what], r.cell(q), r.cell(k), ratio})
+			rows = append(rows, []string{size.String(), sizeNames[what], r.cell(q), r.cell(k)})
 		}
 	}
 	return markdownTable(rows)
@@ -142,21 +143,21 @@ var sizeNames = map[string]string{
 
 // idleTable returns the resource usage of idle daemons.
 func (r *report) idleTable() string {
-	rows := [][]string{
-		{"Groups", "quorate, owner", "quorate, standby", "keepalived, owner", "keepalived, standby",
-			"keepalived at 1 s: owner; standby"},
+	products := []struct {
+		title, who string
+		heartbeat  time.Duration
+	}{
+		{nameQuorate, nameQuorate, baseHeartbeat},
+		{"keepalived, 80 ms adverts", nameKeepalived, baseHeartbeat},
+		{"keepalived, default", nameKeepalived, defaultAdvert},
 	}
+	rows := [][]string{{"Groups", "Product", "Owner", "Standby"}}
 	for _, n := range idleGroups {
-		row := []string{pluralize(n, "group")}
-		for _, who := range []string{nameQuorate, nameKeepalived} {
-			row = append(row,
-				r.idleCell(who, "idle owner", baseHeartbeat, n),
-				r.idleCell(who, "idle others", baseHeartbeat, n))
+		for _, p := range products {
+			owner := r.idleCell(p.who, "idle owner", p.heartbeat, n)
+			standby := r.idleCell(p.who, "idle others", p.heartbeat, n)
+			rows = append(rows, []string{strconv.Itoa(n), p.title, owner, standby})
 		}
-		owner := r.idleCell(nameKeepalived, "idle owner", defaultAdvert, n)
-		standby := r.idleCell(nameKeepalived, "idle others", defaultAdvert, n)
-		row = append(row, owner+"; "+standby)
-		rows = append(rows, row)
 	}
 	return markdownTable(rows)
 }
@@ -173,52 +174,6 @@ func (r *report) idleCell(who, what string, heartbeat time.Duration, groups int)
 		text += fmt.Sprintf(", %.0f wakeups/s", w.median())
 	}
 	return text
-}
-
-// slowerTable lists the measurements in which keepalived beats quorate, largest ratio first. It
-// returns "" if there are none.
-func (r *report) slowerTable() string {
-	type figure struct {
-		what, series, unit string
-		// heartbeat is keepalived's advert interval. At defaultAdvert, keepalived is compared with
-		// quorate at its default lease.
-		heartbeat time.Duration
-		size      int
-	}
-	all := []figure{
-		{"CPU usage of an idle owner of 1 group", "idle owner", "%", baseHeartbeat, 1},
-		{"CPU usage of an idle owner of 250 groups (keepalived at 1 s adverts)", "idle owner", "%", defaultAdvert, 250},
-		{"Memory of an idle owner", "idle owner" + memorySuffix, "MB", baseHeartbeat, 1},
-		{"Downtime of the last of 1,000 addresses when the owner fails", "cut to last", "ms", slowHeartbeat, 1000},
-		{"Time to announce 1,000 addresses after a takeover", "first to announced", "ms", slowHeartbeat, 1000},
-		{"Downtime of the last of 250 groups when the owner fails", "cut to last", "ms", slowHeartbeat, 250},
-	}
-	for _, f := range faults {
-		all = append(all, figure{"Downtime when " + faultNames[f], f, "ms", baseHeartbeat, 1})
-	}
-	rows := [][]string{{"Measurement", nameQuorate, nameKeepalived}}
-	ratio := map[string]float64{}
-	for _, f := range all {
-		heartbeat := f.heartbeat
-		if heartbeat == defaultAdvert {
-			heartbeat = baseHeartbeat
-		}
-		q := r.find(nameQuorate, f.series, millis(heartbeat), f.size)
-		k := r.find(nameKeepalived, f.series, millis(f.heartbeat), f.size)
-		if fast := r.find(nameTuned, f.series, millis(f.heartbeat), f.size); k != nil && fast != nil &&
-			fast.median() < k.median() {
-			k = fast
-		}
-		if q != nil && k != nil && q.median() > k.median() {
-			ratio[f.what] = q.median() / k.median()
-			rows = append(rows, []string{f.what, formatMedian(q, f.unit), formatMedian(k, f.unit)})
-		}
-	}
-	if len(rows) == 1 {
-		return ""
-	}
-	slices.SortStableFunc(rows[1:], func(a, b []string) int { return cmp.Compare(ratio[b[0]], ratio[a[0]]) })
-	return markdownTable(rows)
 }
 
 // runs returns how many times each fault was injected.
