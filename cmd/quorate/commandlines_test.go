@@ -42,6 +42,7 @@ func TestCommandLines(t *testing.T) {
 		{manual.Code{Text: "json=$(/usr/bin/quorate status --json)\n"}, []string{"status --json"}},
 		{manual.Code{Text: "quorate history 1 | quorate apply - >log\n"}, []string{"history 1", "apply -"}},
 		{manual.Code{Text: "kubectl -n quorate exec ds/quorate -c quorate -- quorate members\n"}, []string{"members"}},
+		{manual.Code{Text: "docker exec quorate quorate status\n"}, []string{"status"}},
 		{manual.Code{Text: "systemctl stop quorate && quorate release\n"}, []string{"release"}},
 		{manual.Code{Text: "n1# quorate drain n1\nquorate is draining\n", Language: "console"}, []string{"drain n1"}},
 	}
@@ -85,7 +86,10 @@ var (
 
 // takesName lists the words after which "quorate" names a namespace, a unit, a package or the like.
 // Anywhere else it counts as a command, so that a new way to invoke quorate cannot go unchecked.
-var takesName = []string{"-c", "-n", "-t", "-u", "--name", "--namespace", "ds", "install", "purge", "upgrade"}
+var takesName = []string{
+	"-c", "-n", "-t", "-u", "--name", "--namespace", "--from=quorate",
+	"ds", "exec", "install", "purge", "uninstall", "upgrade",
+}
 
 // commandLines returns the arguments of each quorate command in code.
 func commandLines(code manual.Code) (lines []string) {
@@ -107,7 +111,7 @@ func commandLines(code manual.Code) (lines []string) {
 // quorateArgs returns the words that follow the quorate program in a shell command, if it runs quorate.
 func quorateArgs(words []string) []string {
 	for i, word := range words {
-		isProgram := word == "quorate" || word == "/quorate" || strings.HasSuffix(word, "bin/quorate")
+		isProgram := slices.Contains([]string{"quorate", "/quorate", "bin/quorate", "/usr/bin/quorate"}, word)
 		isName := i > 0 && slices.Contains(takesName, words[i-1])
 		if isProgram && !isName {
 			return words[i+1:]
