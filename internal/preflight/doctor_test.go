@@ -80,7 +80,7 @@ func TestDoctorKnowsWhatCheckKnows(t *testing.T) {
 				if !slices.ContainsFunc(found, func(d doctor.Finding) bool { return d.ID == f.ID }) {
 					t.Errorf("ExamineRunning() = %q, want %s, which Check() reports", lines, f.ID)
 				}
-				if !strings.Contains(manual, "\n## "+string(f.ID)+"\n") {
+				if !strings.Contains(manual, "\n### "+string(f.ID)+"\n") {
 					t.Errorf("Check() reports the id %q, want one that docs/findings.md lists", f.ID)
 				}
 			}

@@ -9,48 +9,42 @@ var groupCatalog = map[finding.ID]catalogEntry{
 			"LAN or send VRRP adverts. The message says which.",
 		impact: "the service behind the VIP may be unavailable",
 		fix:    "fix the service or the health check. `quorate explain GROUP` shows the effect on the group",
-		topic:  "health-checks.md",
+		topic:  "health-checks.md#when-a-health-check-fails",
 	},
 	finding.Group: {
 		cause: "A group's VIPs are down, or its owner reports a problem with the group. With a `before_active` " +
 			"hook, the VIPs are down in every takeover until that hook has succeeded.",
 		impact: "clients may not be able to reach the group's VIPs",
 		advice: "run `quorate explain GROUP` to see why",
-		topic:  "troubleshooting.md",
+		topic:  "troubleshooting.md#the-vip-is-down",
 	},
 	finding.HookFailed: {
 		cause:  "The `active` hook of a group failed or timed out on the owner, and has not succeeded since.",
 		impact: "clients are not served if the hook starts the service or attaches the VIP in a cloud",
 		fix: "see the hook's output in `journalctl -u quorate` on the owner, fix the cause, and run `quorate rerun " +
 			"GROUP`. To retry automatically, set `retries` for the hook",
-		topic: "hooks.md",
+		topic: "hooks.md#when-a-hook-fails",
 	},
-	finding.Keepalived: {
-		cause:  "keepalived, or another VRRP router outside the cluster, holds the VIP.",
-		impact: "this is expected during a migration: the VIP is up, and quorate leaves it in place",
-		advice: "no action is needed; docs/migrate.md describes the next step",
-		topic:  "migrate.md",
+	finding.Program: {
+		cause:  "A program, user or CA file of a health check or hook is missing or unusable on a node.",
+		impact: "the health check or hook fails whenever it runs on that node",
+		advice: "install the same programs, users and files on every node that may hold the group",
+		topic:  "hooks.md#permissions-of-scripts",
 	},
-	finding.NoLAN: {
-		cause: "The owner's interface is up, but the owner gets no replies on the LAN of the VIPs, or reaches no " +
-			"majority there although another node does. No better node can take over.",
-		impact: "clients cannot reach the VIPs, unless they are on the owner's side of the fault",
-		fix:    "check the VLAN, switch port, address and firewall of that node, and vips.GROUP.interface",
-		topic:  "failover.md#lan-reachability",
-	},
-	finding.Outranked: {
-		cause:  "A VRRP router outside the cluster has a higher priority.",
-		impact: "that router holds the VIP; with outranked: hold, the cluster also holds it",
-		fix:    "run `quorate vrrp` to see the router. Lower its priority or stop it if quorate should hold the VIP",
-		topic:  "vrrp.md",
+	finding.Script: {
+		cause: "A health check or hook appears to need something that the daemon's systemd sandbox denies, or " +
+			"depends on keepalived, or a health check can never fail.",
+		impact: "the command may behave differently under the daemon than in a shell",
+		advice: "change the command or the systemd unit; `quorate check` on that node says how",
+		topic:  "hooks.md#permissions-of-scripts",
 	},
 	finding.Standby: {
-		cause: "Every node other than the owner is drained, stopping, unreachable, ineligible, a witness, or has " +
-			"priority 0 for the group. Or another host uses an address that was added to the group. `quorate doctor` " +
-			"also reports a successor that is unhealthy.",
+		cause: "Every node other than the owner is drained, stopping, unreachable, ineligible or a witness, or " +
+			"has priority 0 for the group. This is also reported if another host uses an address that was " +
+			"added to the group, and by `quorate doctor` if the successor is unhealthy.",
 		impact: "if the owner fails, no node can take over the group",
 		advice: "undrain or start another node, or give it a priority above 0 in vips.GROUP.priority",
-		topic:  "priorities.md",
+		topic:  "troubleshooting.md#the-vip-does-not-fail-over",
 	},
 	finding.StopHookFailed: {
 		cause: "The `backup` or `fault` hook of a group failed or timed out on a node that has held the group, " +
@@ -58,25 +52,54 @@ var groupCatalog = map[finding.ID]catalogEntry{
 		impact: "if the hook stops the service, the service may now be running on two hosts",
 		fix: "see the hook's output in `journalctl -u quorate` on that node, fix the cause, and run `quorate rerun " +
 			"GROUP --node NODE`",
-		topic: "hooks.md",
-	},
-	finding.Unanswered: {
-		cause:  "Other nodes reach the owner on the LAN, but get no ARP or NDP reply for the VIP.",
-		impact: "clients cannot reach the VIP, although its owner is up",
-		advice: "allow frames from the VIP on the switch port or hypervisor of every node (port security, source " +
-			"address filters, allowed address pairs)",
-		topic: "failover.md#lan-reachability",
+		topic: "hooks.md#when-a-hook-fails",
 	},
 	finding.Unfit: {
 		cause:  "A node is ineligible for some groups, for example because an interface is down or a health check fails.",
 		impact: "those groups move to the node only as a last resort, or not at all",
 		fix:    "run `quorate status` on that node, or `quorate explain GROUP`, to see the cause",
-		topic:  "priorities.md",
 	},
 	finding.WithoutProof: {
 		cause:  "A node holds a group without quorum, as `on_quorum_loss: hold` allows.",
 		impact: "another node may hold the same VIPs",
 		fix:    "restore the network to the other nodes, or start them",
-		topic:  "safety.md",
+		topic:  "safety.md#on_quorum_loss-hold",
+	},
+}
+
+// configCatalog describes the findings about the files that configure a node.
+var configCatalog = map[finding.ID]catalogEntry{
+	finding.Config: {
+		cause:  "A node's configuration file cannot be read, or has an error.",
+		impact: "the daemon may fail to start or reload with this file; a running daemon keeps its configuration",
+		advice: "run `quorate check` on that node, and correct the file before the next restart",
+		okText: "the configuration files load, and the programs, users and interfaces in use exist",
+		topic:  "configuration.md#validate-a-file",
+	},
+	finding.ConfigWarning: {
+		cause:  "A setting in a node's configuration file is valid, but has no effect or is risky.",
+		impact: "the setting may not do what was intended",
+		advice: "no action is needed if the setting is deliberate; `quorate check` on that node shows the details",
+		topic:  "configuration.md#validate-a-file",
+	},
+	finding.KeyFile: {
+		cause:  "The cluster key or a TLS file of a node is missing or unusable.",
+		impact: "the daemon cannot start; a running daemon keeps the keys that it has loaded",
+		advice: "correct the file that the message names; `key_file` can be copied from another node",
+		topic:  "install.md#with-configuration-management",
+	},
+	finding.LeaseDiffers: {
+		cause:  "The nodes have different values of `lease` in their configuration files.",
+		impact: "the failover time depends on which node is the owner",
+		advice: "set the same `lease` on every node",
+		topic:  "failover.md#choosing-the-lease",
+	},
+	finding.NotApplied: {
+		cause: "The `vips`, `checks` or `hooks` in a node's configuration file were edited, but not applied to " +
+			"the cluster.",
+		impact: "the edits are not active, so a new health check, for example, does not move the VIP",
+		fix: "run `quorate diff FILE`, then `quorate apply FILE`. To discard the edits instead, undo them in the " +
+			"file and reload",
+		topic: "configuration.md#apply-reload-or-restart",
 	},
 }

@@ -2,40 +2,8 @@ package diagnose
 
 import "github.com/quorate/quorate/internal/finding"
 
-// hostCatalog describes the findings about one host: its kernel, interfaces and files.
-var hostCatalog = map[finding.ID]catalogEntry{
-	finding.AddressGone: {
-		cause:  "The node address is no longer configured on the host, for example after a DHCP change.",
-		impact: "the other nodes cannot reach this one",
-		fix:    "add the address back, or update `address` and `peers` and restart quorate",
-		topic:  "nodes.md#change-the-ip-address-of-a-node",
-	},
-	finding.AddressProto: {
-		cause:  "The kernel is older than Linux 5.18 and cannot tag addresses with a protocol.",
-		impact: "quorate recognizes its addresses by their lifetime or metric instead",
-		advice: "no action is needed; Linux 5.18 or later supports the tag",
-		topic:  "addresses.md",
-	},
-	finding.ARPAnnounce: {
-		cause: "Reports the value of the sysctl `arp_announce`.",
-		topic: "addresses.md",
-	},
-	finding.ARPIgnore: {
-		cause: "The sysctl `arp_ignore` keeps the kernel from answering ARP for a VIP.",
-		impact: "with arp_ignore=8 the kernel answers no ARP requests, and with 2 only those from the VIP's own " +
-			"subnet, so neighbours cannot reach the VIP",
-		advice: "run `sysctl -w net.ipv4.conf.all.arp_ignore=0 net.ipv4.conf.INTERFACE.arp_ignore=0` (1 also " +
-			"works), and persist it in /etc/sysctl.d",
-		topic: "addresses.md",
-	},
-	finding.ByHand: {
-		cause: "A VIP is also configured on a node outside quorate, manually, by the host's network configuration " +
-			"or by keepalived.",
-		impact: "without the fence, two hosts would hold the VIP",
-		fix: "remove the address from that host with `ip address del`, and from its network configuration. " +
-			"If keepalived adds the address, disable keepalived instead",
-		topic: "addresses.md",
-	},
+// daemonCatalog describes the findings about the daemon, and the disk, memory and clocks of its host.
+var daemonCatalog = map[finding.ID]catalogEntry{
 	finding.Capabilities: {
 		cause: "The process lacks Linux capabilities that the daemon needs.",
 		impact: "without them the daemon cannot add addresses, open raw sockets or attach the fence, so it fails " +
@@ -44,36 +12,27 @@ var hostCatalog = map[finding.ID]catalogEntry{
 			"`quorate doctor` with sudo",
 		topic: "troubleshooting.md#a-node-will-not-start-or-join",
 	},
-	finding.ClaimsFilter: {
-		cause:  "The socket filter that detects address conflicts does not fit into `net.core.optmem_max`.",
-		impact: "the daemon processes more of the LAN's ARP traffic",
-		advice: "no action is needed; to avoid it, set sysctl net.core.optmem_max=131072, the default since Linux 6.7",
-		topic:  "limits.md",
+	finding.ClockRate: {
+		cause: "The clocks of two nodes run at different rates.",
+		impact: "each host measures leases with its own clock, and the single-owner guarantee allows the rates to " +
+			"differ by at most 1 %",
+		advice: "check the clock sources of the hosts and their hypervisors (/sys/devices/system/clocksource); " +
+			"NTP cannot fix this",
+		okText: "the clock rates are close enough for leases",
+		topic:  "safety.md#clocks-keep-running-at-the-same-rate",
 	},
-	finding.Config: {
-		cause:  "A node's configuration file cannot be read, or has an error.",
-		impact: "the daemon may fail to start or reload with this file; a running daemon keeps its configuration",
-		advice: "run `quorate check` on that node, and correct the file before the next restart",
-		okText: "the configuration files load, and the programs, users and interfaces in use exist",
-		topic:  "configuration.md",
-	},
-	finding.ConfigWarning: {
-		cause:  "A setting in a node's configuration file is valid, but has no effect or is risky.",
-		impact: "the setting may not do what was intended",
-		advice: "no action is needed if the setting is deliberate; `quorate check` on that node shows the details",
-		topic:  "configuration.md",
+	finding.ClockWall: {
+		cause: "The wall clocks of two nodes differ by more than a second.",
+		impact: "leases do not depend on the wall clock, but logs and histories are hard to compare, and TLS " +
+			"certificates may appear invalid",
+		advice: "run an NTP client on every node",
+		okText: "the wall clocks agree",
 	},
 	finding.Daemon: {
 		cause:  "quorate is not running on this host, or is shutting down.",
 		impact: "this host does not take part in the cluster, and the network between the nodes was not tested",
 		advice: "start quorate, then run `quorate doctor` again",
-		topic:  "troubleshooting.md",
-	},
-	finding.Device: {
-		cause:  "The interface of a group does not exist, is down, has no carrier, or has ARP disabled.",
-		impact: "this node cannot hold VIPs on that interface",
-		advice: "check `ip link show INTERFACE`; bring it up, or correct vips.GROUP.interface",
-		topic:  "addresses.md",
+		topic:  "troubleshooting.md#a-node-will-not-start-or-join",
 	},
 	finding.Disk: {
 		cause: "Writes to `data_dir` are slow or fail.",
@@ -83,61 +42,6 @@ var hostCatalog = map[finding.ID]catalogEntry{
 			"(smartctl, dmesg)",
 		topic: "install.md#requirements",
 	},
-	finding.Fabric: {
-		cause: "The host is a virtual machine of a cloud provider.",
-		impact: "most cloud networks deliver neither broadcasts nor gratuitous ARP, so a VIP is unreachable after " +
-			"a move until the provider's API is called",
-		advice: "if the findings lan and garp are broken, move the address with the provider's API from an `active` hook",
-		topic:  "clouds.md",
-	},
-	finding.Fence: {
-		cause:  "The BPF fence cannot be loaded, or the node uses the weaker `fence: lifetime`.",
-		impact: "the fence stops a host from using a VIP when its lease expires, even if the daemon hangs",
-		advice: "use fence: bpf, which needs Linux 5.8 or later (6.6 for tcx) with CONFIG_BPF_SYSCALL and CONFIG_NET_CLS_BPF",
-		topic:  "safety.md",
-	},
-	finding.HostMismatch: {
-		cause: "A group needs an interface, a subnet or a next hop that the host lacks, or conflicts with the " +
-			"host's routes, rules or fence.",
-		impact: "the node cannot serve the group as configured",
-		advice: "correct the host's network configuration or the group, or give the node priority 0 for the group",
-		topic:  "addresses.md",
-	},
-	finding.InfiniBand: {
-		cause: "The interface of a group is not Ethernet.",
-		impact: "takeovers are not announced, so neighbours keep sending to the previous owner until their cache " +
-			"expires, which can take minutes",
-		advice: "use an Ethernet interface, or notify the neighbours from an `active` hook",
-		topic:  "addresses.md",
-	},
-	finding.IPv6Disabled: {
-		cause:  "IPv6 is disabled on the interface of a group with IPv6 VIPs.",
-		impact: "this node cannot take over the group",
-		advice: "run `sysctl -w net.ipv6.conf.INTERFACE.disable_ipv6=0`, and remove the setting that disabled it",
-		topic:  "addresses.md",
-	},
-	finding.KeepConnections: {
-		cause: "A group has `keep_connections`, but this node cannot relay some connections: its kernel is older than " +
-			"Linux 5.10, it routes clients through another interface than the VIP's, or a NIC beneath the VIP's " +
-			"interface has large receive offload (LRO) switched on, as is the default on Hyper-V. LRO is accepted " +
-			"with the drivers bnx2x, gve, virtio_net and vmxnet3, whose merged packets can be split again. These " +
-			"rules follow the drivers' source code, and were not tested on Hyper-V.",
-		impact: "a planned move resets those connections instead of keeping them",
-		advice: "for an old kernel, upgrade it. For LRO, run `ethtool -K NIC lro off` now and at every boot; " +
-			"quorate needs no restart. For a route, send the VIP's replies through its own interface with a " +
-			"permanent `ip rule add from VIP lookup TABLE`, unless all clients are on the VIP's LAN",
-		topic: "connections.md#requirements",
-	},
-	finding.Kernel: {
-		cause: "Reports the kernel version.",
-		topic: "install.md",
-	},
-	finding.KeyFile: {
-		cause:  "The cluster key or a TLS file of a node is missing or unusable.",
-		impact: "the daemon cannot start; a running daemon keeps the keys that it has loaded",
-		advice: "correct the file that the message names; `key_file` can be copied from another node",
-		topic:  "security.md",
-	},
 	finding.MemoryLock: {
 		cause: "The daemon was not permitted to lock itself in memory.",
 		impact: "when the host is short of memory, the daemon can wait for the disk for longer than a lease, which " +
@@ -145,20 +49,71 @@ var hostCatalog = map[finding.ID]catalogEntry{
 		advice: "grant the daemon CAP_IPC_LOCK (in Docker `--cap-add IPC_LOCK`), or remove its limit for locked " +
 			"memory (in systemd `LimitMEMLOCK=infinity`), and restart it",
 		okText: "the daemons cannot be paged out",
-		topic:  "failover.md",
+		topic:  "failover.md#memory-pressure",
+	},
+	finding.Problem: {
+		cause: "A node has a persistent error, such as a full disk or a configuration file that it cannot load. " +
+			"The message is the same as in its log.",
+		impact: "the node may be unable to vote or to hold VIPs",
+		advice: "see `quorate status` and the log on that node",
+	},
+	finding.TimeNamespace: {
+		cause:  "The daemon runs in a time namespace with a clock offset.",
+		impact: "the fence compares deadlines with the host's clock, which differs from the clock of this process",
+		advice: "start the daemon outside that time namespace",
+		topic:  "safety.md#clocks-keep-running-at-the-same-rate",
+	},
+	finding.Unknown: {
+		cause:  "`quorate doctor` or `quorate check` could not run a test. The message gives the reason.",
+		impact: "this test was skipped",
+		advice: "fix the reason, and run `quorate doctor` again",
+	},
+}
+
+// kernelCatalog describes the findings about the kernel's features and the fence.
+var kernelCatalog = map[finding.ID]catalogEntry{
+	finding.AddressProto: {
+		harmless: "a kernel before Linux 5.18 cannot tag addresses with a protocol, so quorate recognizes its own " +
+			"by their lifetime or metric",
+		impact: "quorate recognizes its addresses by their lifetime or metric instead",
+		advice: "no action is needed; Linux 5.18 or later supports the tag",
+		topic:  "addresses.md#networkmanager-and-systemd-networkd",
+	},
+	finding.ClaimsFilter: {
+		harmless: "the filter that detects address conflicts does not fit into `net.core.optmem_max`, which " +
+			"only costs CPU time and is avoided by 131072, the default since Linux 6.7",
+		impact: "the daemon processes more of the LAN's ARP traffic",
+		advice: "no action is needed; to avoid it, set sysctl net.core.optmem_max=131072, the default since Linux 6.7",
+		topic:  "limits.md#many-addresses-on-one-interface",
+	},
+	finding.Fence: {
+		cause:  "The BPF fence cannot be loaded, or the node uses the weaker `fence: lifetime`.",
+		impact: "the fence stops a host from using a VIP when its lease expires, even if the daemon hangs",
+		advice: "use fence: bpf, which needs Linux 5.8 or later (6.6 for tcx) with CONFIG_BPF_SYSCALL and CONFIG_NET_CLS_BPF",
+		topic:  "safety.md#fence-lifetime",
+	},
+	finding.KeepConnections: {
+		cause: "A group has `keep_connections`, but this node cannot relay some connections because of its " +
+			"kernel, its route to the clients, or large receive offload (LRO) on a NIC beneath the VIP's " +
+			"interface. LRO is accepted with the drivers bnx2x, gve, virtio_net and vmxnet3, whose merged " +
+			"packets can be split again. These rules follow the drivers' source code, and were not tested on " +
+			"Hyper-V.",
+		impact: "a planned move resets those connections instead of keeping them",
+		advice: "for an old kernel, upgrade it. For LRO, run `ethtool -K NIC lro off` now and at every boot; " +
+			"quorate needs no restart. For a route, send the VIP's replies through its own interface with a " +
+			"permanent `ip rule add from VIP lookup TABLE`, unless all clients are on the VIP's LAN",
+		topic: "connections.md#requirements",
+	},
+	finding.Kernel: {
+		harmless: "this only reports the kernel version",
+		topic:    "install.md#requirements",
 	},
 	finding.NewDevices: {
 		cause: "The kernel has no nftables ARP support, which quorate uses to fence interfaces that are created " +
 			"while the daemon is down.",
 		impact: "Linux answers ARP for a VIP on every interface, and a new interface is not fenced until the daemon restarts",
 		advice: "load the nf_tables module (CONFIG_NF_TABLES_ARP), or let systemd restart a killed daemon immediately",
-		topic:  "safety.md",
-	},
-	finding.NonlocalBind: {
-		cause: "Reports that `net.ipv4.ip_nonlocal_bind` is 0. A service cannot bind to a VIP on a node that " +
-			"does not hold it.",
-		fix:   "let the service listen on all addresses, or set the sysctl to 1",
-		topic: "addresses.md",
+		topic:  "safety.md#no-traffic-bypasses-the-fence",
 	},
 	finding.OtherFence: {
 		cause:  "The fence of another cluster on the same host blocks one of this cluster's VIPs.",
@@ -172,27 +127,82 @@ var hostCatalog = map[finding.ID]catalogEntry{
 			"for a VIP that another node holds",
 		advice: "set the priority in an `output` or `postrouting` chain of the family `arp`, `ip`, `ip6` or `inet`, " +
 			"with a chain priority below 2147483645",
-		topic: "safety.md",
-	},
-	finding.Program: {
-		cause:  "A program, user or CA file of a health check or hook is missing or unusable on a node.",
-		impact: "the health check or hook fails whenever it runs on that node",
-		advice: "install the same programs, users and files on every node that may hold the group",
-		topic:  "hooks.md",
-	},
-	finding.PromoteSecondaries: {
-		cause: "The sysctl `promote_secondaries` is 0.",
-		impact: "when the interface's primary address is removed, for example by DHCP, the kernel also removes " +
-			"the VIPs in that subnet; quorate restores them, but connections may be interrupted",
-		advice: "run `sysctl -w net.ipv4.conf.all.promote_secondaries=1`, and persist it in /etc/sysctl.d",
-		topic:  "addresses.md",
+		topic: "safety.md#no-traffic-bypasses-the-fence",
 	},
 	finding.Queue: {
 		cause: "A queueing discipline on the interface can delay frames after they have passed the fence.",
 		impact: "after a failure the next owner waits for the queue to drain, and if the delay exceeds the " +
 			"maximum lease, this node cannot hold VIPs on the interface",
 		advice: "reduce the queue's limit or latency, or raise its rate (`tc -s qdisc show dev INTERFACE`)",
-		topic:  "safety.md",
+		topic:  "safety.md#no-traffic-bypasses-the-fence",
+	},
+	finding.SockDestroy: {
+		cause:  "The kernel was built without `CONFIG_INET_DIAG_DESTROY`.",
+		impact: "TCP connections to a VIP cannot be reset when it moves, so clients wait for their own timeouts",
+		advice: "use a kernel with CONFIG_INET_DIAG_DESTROY=y",
+	},
+}
+
+// interfaceCatalog describes the findings about a host's interfaces, routes and sysctls.
+var interfaceCatalog = map[finding.ID]catalogEntry{
+	finding.ARPAnnounce: {
+		harmless: "this only reports the sysctl `arp_announce`, which selects the sender address of the host's ARP " +
+			"requests",
+		topic: "addresses.md#kernel-settings-sysctl",
+	},
+	finding.ARPIgnore: {
+		cause: "The sysctl `arp_ignore` keeps the kernel from answering ARP for a VIP.",
+		impact: "with arp_ignore=8 the kernel answers no ARP requests, and with 2 only those from the VIP's own " +
+			"subnet, so neighbours cannot reach the VIP",
+		advice: "run `sysctl -w net.ipv4.conf.all.arp_ignore=0 net.ipv4.conf.INTERFACE.arp_ignore=0` (1 also " +
+			"works), and persist it in /etc/sysctl.d",
+		topic: "addresses.md#kernel-settings-sysctl",
+	},
+	finding.ByHand: {
+		cause: "A VIP is also configured on a node outside quorate: by hand, in its network settings, or by " +
+			"keepalived.",
+		impact: "without the fence, two hosts would hold the VIP",
+		fix: "remove the address from that host with `ip address del`, and from its network configuration. " +
+			"If keepalived adds the address, disable keepalived instead",
+		topic: "addresses.md#vips-configured-outside-quorate",
+	},
+	finding.Device: {
+		cause:  "The interface of a group does not exist, is down, has no carrier, or has ARP disabled.",
+		impact: "this node cannot hold VIPs on that interface",
+		advice: "check `ip link show INTERFACE`; bring it up, or correct vips.GROUP.interface",
+	},
+	finding.HostMismatch: {
+		cause: "A group needs an interface, a subnet or a next hop that the host lacks, or conflicts with the " +
+			"host's routes, rules or fence.",
+		impact: "the node cannot serve the group as configured",
+		advice: "correct the host's network configuration or the group, or give the node priority 0 for the group",
+		topic:  "addresses.md#routes-and-rules",
+	},
+	finding.InfiniBand: {
+		cause: "The interface of a group is not Ethernet.",
+		impact: "takeovers are not announced, so neighbours keep sending to the previous owner until their cache " +
+			"expires, which can take minutes",
+		advice: "use an Ethernet interface, or notify the neighbours from an `active` hook",
+		topic:  "addresses.md#gratuitous-arp",
+	},
+	finding.IPv6Disabled: {
+		cause:  "IPv6 is disabled on the interface of a group with IPv6 VIPs.",
+		impact: "this node cannot take over the group",
+		advice: "run `sysctl -w net.ipv6.conf.INTERFACE.disable_ipv6=0`, and remove the setting that disabled it",
+		topic:  "priorities.md#keep-groups-together-or-apart",
+	},
+	finding.NonlocalBind: {
+		cause: "`net.ipv4.ip_nonlocal_bind` is 0, so a service cannot bind to a VIP on a node that does not hold " +
+			"it.",
+		fix:   "let the service listen on all addresses, or set the sysctl to 1",
+		topic: "addresses.md#kernel-settings-sysctl",
+	},
+	finding.PromoteSecondaries: {
+		cause: "The sysctl `promote_secondaries` is 0.",
+		impact: "when the interface's primary address is removed, for example by DHCP, the kernel also removes " +
+			"the VIPs in that subnet; quorate restores them, but connections may be interrupted",
+		advice: "run `sysctl -w net.ipv4.conf.all.promote_secondaries=1`, and persist it in /etc/sysctl.d",
+		topic:  "addresses.md#kernel-settings-sysctl",
 	},
 	finding.ReturnPath: {
 		cause: "A route or policy routing rule sends traffic for the VIP's own subnet into a tunnel, or discards it. " +
@@ -207,26 +217,7 @@ var hostCatalog = map[finding.ID]catalogEntry{
 		impact: "the kernel drops packets that arrive on a different interface than the replies would use",
 		advice: "add an address or route on that interface, or run `sysctl -w net.ipv4.conf.all.rp_filter=2 " +
 			"net.ipv4.conf.INTERFACE.rp_filter=2`",
-		topic: "addresses.md",
-	},
-	finding.Script: {
-		cause: "A health check or hook appears to need something that the daemon's systemd sandbox denies, or " +
-			"depends on keepalived, or a health check can never fail.",
-		impact: "the command may behave differently under the daemon than in a shell",
-		advice: "change the command or the systemd unit; `quorate check` on that node says how",
-		topic:  "hooks.md",
-	},
-	finding.SockDestroy: {
-		cause:  "The kernel was built without `CONFIG_INET_DIAG_DESTROY`.",
-		impact: "TCP connections to a VIP cannot be reset when it moves, so clients wait for their own timeouts",
-		advice: "use a kernel with CONFIG_INET_DIAG_DESTROY=y",
-		topic:  "connections.md",
-	},
-	finding.TimeNamespace: {
-		cause:  "The daemon runs in a time namespace with a clock offset.",
-		impact: "the fence compares deadlines with the host's clock, which differs from the clock of this process",
-		advice: "start the daemon outside that time namespace",
-		topic:  "safety.md",
+		topic: "addresses.md#kernel-settings-sysctl",
 	},
 	finding.WrongInterface: {
 		cause: "A VIP is configured on one interface, but is in the subnet of another.",

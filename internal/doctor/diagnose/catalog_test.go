@@ -17,7 +17,10 @@ import (
 
 var update = flag.Bool("update", false, "regenerate docs/findings.md")
 
-const findingsPagePath = "../../../docs/findings.md"
+const (
+	docsDir          = "../../../docs/"
+	findingsPagePath = docsDir + "findings.md"
+)
 
 const findingsPageHeader = `# Findings
 
@@ -25,7 +28,7 @@ const findingsPageHeader = `# Findings
 go test ./internal/doctor/diagnose -run FindingsPage -update -->
 
 ` + "`quorate status`, `doctor` and `check`" + ` report each problem as a finding with a stable id, which
-JSON has in ` + "`.findings[].id`" + `. This page lists every id with its cause and its fix.
+JSON has in ` + "`.findings[].id`" + `. This page lists every id by subject, with its cause, impact and fix.
 To start from a symptom instead, see [Troubleshooting](troubleshooting.md).
 `
 
@@ -41,28 +44,68 @@ func sentence(s string) string {
 	return s + "."
 }
 
-func renderFindingsPage() string {
+var (
+	sectionHeadingPattern = regexp.MustCompile(`(?m)^##+ (.+)$`)
+	notInAnchorPattern    = regexp.MustCompile(`[^\pL\pN_-]`)
+)
+
+// anchorOf returns the anchor that GitHub derives from a heading.
+func anchorOf(heading string) string {
+	return notInAnchorPattern.ReplaceAllString(strings.ToLower(strings.ReplaceAll(heading, " ", "-")), "")
+}
+
+// topicLink returns a Markdown link to a section of the manual. It reads the link text from the
+// page, so that the catalog does not have to repeat the heading.
+func topicLink(t *testing.T, topic string) string {
+	t.Helper()
+	page, anchor, _ := strings.Cut(topic, "#")
+	text := string(must.Get(os.ReadFile(docsDir + page))(t))
+	for _, m := range sectionHeadingPattern.FindAllStringSubmatch(text, -1) {
+		if anchorOf(m[1]) == anchor {
+			return fmt.Sprintf("[%s](%s)", m[1], topic)
+		}
+	}
+	t.Errorf("the catalog has the topic %q, want PAGE#ANCHOR with the anchor of a section of docs/%s", topic, page)
+	return topic
+}
+
+// renderEntry returns the text below the heading of a finding.
+func renderEntry(t *testing.T, e catalogEntry) string {
+	t.Helper()
+	var see string
+	if e.topic != "" {
+		see = " See " + topicLink(t, e.topic) + "."
+	}
+	if e.harmless != "" {
+		return "No action is needed: " + e.harmless + "." + see + "\n"
+	}
+	text := e.cause
+	if e.impact != "" {
+		text += "\n\n**Impact:** " + sentence(e.impact)
+	}
+	return text + "\n\n**Fix:** " + sentence(cmp.Or(e.fix, e.advice)) + see + "\n"
+}
+
+func renderFindingsPage(t *testing.T) string {
+	t.Helper()
 	var b strings.Builder
-	b.WriteString(findingsPageHeader)
-	for _, id := range slices.Sorted(maps.Keys(catalog)) {
-		e := catalog[id]
-		fmt.Fprintf(&b, "\n## %s\n\n- **Cause:** %s\n", id, e.cause)
-		if e.impact != "" {
-			fmt.Fprintf(&b, "- **Impact:** %s\n", sentence(e.impact))
+	b.WriteString(findingsPageHeader + "\n")
+	for _, s := range catalogSections {
+		fmt.Fprintf(&b, "- [%s](#%s)\n", s.heading, anchorOf(s.heading))
+	}
+	for _, s := range catalogSections {
+		fmt.Fprintf(&b, "\n## %s\n", s.heading)
+		for _, id := range slices.Sorted(maps.Keys(s.entries)) {
+			fmt.Fprintf(&b, "\n### %s\n\n%s", id, renderEntry(t, s.entries[id]))
 		}
-		fmt.Fprintf(&b, "- **Fix:** %s", sentence(cmp.Or(e.fix, e.advice, "no action is needed")))
-		if e.topic != "" {
-			fmt.Fprintf(&b, " See [%s](%[1]s).", e.topic)
-		}
-		b.WriteString("\n")
 	}
 	return b.String()
 }
 
 // TestFindingsPage checks that docs/findings.md matches the catalog.
 func TestFindingsPage(t *testing.T) {
-	want := renderFindingsPage()
-	if *update {
+	want := renderFindingsPage(t)
+	if *update && !t.Failed() {
 		must.Do(t, os.WriteFile(findingsPagePath, []byte(want), 0o644))
 	}
 	if got := must.Get(os.ReadFile(findingsPagePath))(t); string(got) != want {
@@ -70,14 +113,37 @@ func TestFindingsPage(t *testing.T) {
 	}
 }
 
-// TestCatalogIsComplete checks that every finding has a cause, and a fix if it has an impact.
+// TestFindingAnchors checks that each link that findingPage returns leads to the heading of its
+// finding. Of two headings with the same anchor, only the first keeps it.
+func TestFindingAnchors(t *testing.T) {
+	page := string(must.Get(os.ReadFile(findingsPagePath))(t))
+	headings := map[string][]string{}
+	for _, m := range regexp.MustCompile(`(?m)^#+ (.+)$`).FindAllStringSubmatch(page, -1) {
+		anchor := anchorOf(m[1])
+		headings[anchor] = append(headings[anchor], m[0])
+	}
+	want := map[string]string{"findings": "# Findings"} // the alert rules link to the title
+	for id := range catalog {
+		_, anchor, _ := strings.Cut(findingPage(id), "#")
+		want[anchor] = "### " + string(id)
+	}
+	for anchor, heading := range want {
+		if got := headings[anchor]; !slices.Equal(got, []string{heading}) {
+			t.Errorf("the headings with the anchor #%s = %q, want only %q", anchor, got, heading)
+		}
+	}
+}
+
+// TestCatalogIsComplete checks that every finding has a cause and a fix, unless it is harmless.
+// An impact always needs a fix, because the doctor prints it.
 func TestCatalogIsComplete(t *testing.T) {
 	for id, e := range catalog {
-		if e.cause == "" {
-			t.Errorf("catalog[%q] has no cause, want one for every finding", id)
+		if (e.cause == "") == (e.harmless == "") {
+			t.Errorf("catalog[%q] has cause %q and harmless %q, want exactly one of them", id, e.cause, e.harmless)
 		}
-		if e.impact != "" && e.advice == "" && e.fix == "" {
-			t.Errorf("catalog[%q] has an impact but neither advice nor a fix, want one of them", id)
+		needsFix := e.impact != "" || e.harmless == ""
+		if needsFix && e.advice == "" && e.fix == "" {
+			t.Errorf("catalog[%q] has neither advice nor a fix, want one of them", id)
 		}
 	}
 }
