@@ -130,13 +130,10 @@ func (m *diskMonitor) runProbes(ctx context.Context, dir string) {
 // sync, so only one byte is physically written.
 func probeWrite(path string) error {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
-	if err == nil {
-		_, err = f.Write(probeData[:])
-		err = cmp.Or(err, f.Truncate(1), f.Sync())
-		err = cmp.Or(err, f.Close(), os.Remove(path))
-	}
 	if err != nil {
-		return fmt.Errorf("cannot write to the disk that holds data_dir: %w", err)
+		return err
 	}
-	return nil
+	_, err = f.Write(probeData[:])
+	err = cmp.Or(err, f.Truncate(1), f.Sync())
+	return cmp.Or(err, f.Close(), os.Remove(path))
 }

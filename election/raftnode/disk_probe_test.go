@@ -2,7 +2,6 @@ package raftnode
 
 import (
 	"context"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -19,8 +18,10 @@ func TestDiskProbe(t *testing.T) {
 		go m.runProbes(ctx, dir+"/missing")
 		time.Sleep(3 * probeInterval)
 		synctest.Wait()
-		if len(reports) != 1 || reports[0].Healthy() || !strings.Contains(reports[0].Err.Error(), "cannot write to the disk") {
-			t.Fatalf("disk health reports after failed probes = %+v, want one \"cannot write to the disk\" error", reports)
+		// The error is only the cause. The node's status puts its own summary in front of it.
+		want := "open " + dir + "/missing/" + fileProbe + ": no such file or directory"
+		if len(reports) != 1 || reports[0].Err == nil || reports[0].Err.Error() != want {
+			t.Fatalf("disk health reports after failed probes = %+v, want one with the error %q", reports, want)
 		}
 		stop()
 		synctest.Wait()
