@@ -140,3 +140,28 @@ func TestOutageStart(t *testing.T) {
 	}
 	checkConsoleEmpty(t, b)
 }
+
+// TestNodeAddressOnPhone checks that a long name or state of a node does not break its address.
+func TestNodeAddressOnPhone(t *testing.T) {
+	tier.Long(t)
+	live := incident(time.Now())
+	live["status"].(object)["leader"] = "n1"
+	live["status"].(object)["members"] = []nodestatus.MemberStatus{
+		{Name: "n1", Address: "192.168.100.101:7950", Voter: true, Alive: true, Ready: true, Drained: true},
+		{Name: "ip-10-0-0-2.eu-west-1.internal", Address: "192.168.100.102:7950", Voter: true, Alive: true, Ready: true},
+		{Name: "n3", Address: "[2001:db8:100::103]:7950", Role: "witness", Alive: true},
+	}
+	b := openStream(t, live, nil)
+	until(t, b, `document.querySelectorAll('#nodes li').length == 3`)
+	must.Do(t, b.SetViewport(Viewport{Name: "small phone", Width: 360, Height: 740, Phone: true}))
+	const lines = `[...document.querySelectorAll('#nodes .chip + .soft')].map((address) => {
+		const text = document.createRange();
+		text.selectNodeContents(address);
+		return text.getClientRects().length;
+	}).join(' ')`
+	if got, want := must.Get(b.Eval(lines))(t), "1 1 1"; got != want {
+		t.Errorf("number of lines of each node address = %s, want %s", got, want)
+	}
+	checkConsoleEmpty(t, b)
+	saveScreenshots(t, b, "addresses")
+}
