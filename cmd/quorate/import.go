@@ -93,7 +93,7 @@ func importFiles(f importFlags, args []string, stdout, stderr io.Writer) error {
 	if f.strict && res.Report.IsLossy() {
 		return errors.New("some settings were lost or not understood, and --strict is set; see the report above")
 	}
-	return writeOutput(stderr, importNextSteps(opt.Election, outputFileName(stdout)))
+	return writeOutput(stderr, importNextStep(opt.Election, outputFileName(stdout)))
 }
 
 // outputFileName returns the path of the regular file that stdout is redirected to. Otherwise it
@@ -109,23 +109,14 @@ func outputFileName(stdout io.Writer) string {
 	return "quorate.yaml"
 }
 
-// importNextSteps returns the commands to run after an import. They are printed to stderr, because
-// stdout carries the generated file.
-func importNextSteps(election config.Election, file string) string {
-	file = shell.Quote([]string{file})
-	check := "quorate check " + file
-	shadow := "quorate shadow --config " + file + " --for 24h   # on every node, alongside keepalived"
+// importNextStep names the part of the migration guide that follows an import. It leaves the other
+// commands to the guide, because they differ between the hosts and some may have been run already.
+func importNextStep(election config.Election, file string) string {
+	guide := "docs/migrate.md#1-import-the-configuration"
 	if election == config.ElectVRRP {
-		return formatNextSteps("next", check, shadow,
-			"systemctl disable --now keepalived && systemctl enable --now quorate   # start on the keepalived Backup")
+		guide = "docs/migrate.md#vrrp-only-mode"
 	}
-	return formatNextSteps("next",
-		"quorate keygen --out /etc/quorate/cluster.key   # once; then copy the key to every node", check, shadow)
-}
-
-// formatNextSteps formats a heading followed by an indented list of commands.
-func formatNextSteps(heading string, commands ...string) string {
-	return heading + ":\n  " + strings.Join(commands, "\n  ") + "\n"
+	return fmt.Sprintf("next: run `quorate check %s`, and continue with %s\n", shell.Quote([]string{file}), guide)
 }
 
 func (f importFlags) options() (keepalived.Options, error) {
