@@ -96,6 +96,9 @@ func (r *drillRun) callMember(ctx context.Context, m nodestatus.MemberStatus, q 
 	if m.Name == r.st.Node {
 		return r.handleRequest(ctx, q)
 	}
+	if r.Member.IsSharedWitness(m.Address) {
+		return drillReply{}, errors.New("a shared witness cannot probe; see docs/maintenance.md#with-a-shared-witness")
+	}
 	return callPeer[drillReply](ctx, r.Node, m.Instance, (*peerlink.Client).RunDrill, q)
 }
 
