@@ -153,11 +153,7 @@ func (e *evaluator) checkStandbys(st nodestatus.Status) {
 		}
 	}
 	if len(unhealthy) > 0 {
-		f := newFinding(finding.Standby, finding.Broken,
-			"no healthy node can take over "+humanize.JoinTruncated(unhealthy)+": "+reason,
-			"run `quorate explain "+unhealthy[0]+"`, and `quorate status` on the standby nodes")
-		f.Groups = unhealthy
-		e.findings = append(e.findings, e.adjustForMigration(st, f))
+		e.findings = append(e.findings, e.adjustForMigration(st, unhealthySuccessorFinding(st, unhealthy, reason)))
 	}
 	if len(ready) > 0 {
 		e.addClusterFinding(finding.OK, finding.Standby, "a standby can take over %s", humanize.JoinTruncated(ready))
@@ -166,6 +162,21 @@ func (e *evaluator) checkStandbys(st nodestatus.Status) {
 		e.addClusterFinding(finding.OK, finding.Standby,
 			"a standby can take over %s once its service has the required role", humanize.JoinTruncated(awaitingRole))
 	}
+}
+
+// unhealthySuccessorFinding reports that groups would fail over to a node that is unhealthy for the given
+// reason. The forecast shows that at once, but the status waits for five seconds, because a standby often
+// looks unhealthy just after a node has started. While the status is OK, the finding is only a warning.
+func unhealthySuccessorFinding(st nodestatus.Status, groups []string, reason string) Finding {
+	f := newFinding(finding.Standby, finding.Broken,
+		"no healthy node can take over "+humanize.JoinTruncated(groups)+": "+reason,
+		"run `quorate explain "+groups[0]+"`, and `quorate status` on the standby nodes")
+	f.Groups = groups
+	if len(Findings(st)) == 0 {
+		f.Severity = finding.Warning
+		f.Advice = "check again in five seconds; this is normal just after a start or a configuration change"
+	}
+	return f
 }
 
 // soundNodes returns the nodes that the probes have examined without finding anything that would break a

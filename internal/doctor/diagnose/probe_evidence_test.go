@@ -113,6 +113,31 @@ func TestEveryCheckCanPass(t *testing.T) {
 	}
 }
 
+// TestUnhealthySuccessor checks that the doctor agrees with the status, which shows a standby's fault only
+// after a few seconds.
+func TestUnhealthySuccessor(t *testing.T) {
+	for name, tc := range map[string]struct {
+		ineligible             map[string][]string
+		wantStatus, wantDoctor finding.Severity
+	}{
+		"new":     {nil, finding.OK, finding.Warning},
+		"lasting": {map[string][]string{"no-lan": {"web"}}, finding.Warning, finding.Broken},
+	} {
+		in := healthyProbeResult()
+		in.Status.VIPs[0].Forecast.IfFails = nodestatus.Outcome{
+			Result: nodestatus.ResultUnhealthy, Code: "no-lan", Successors: []string{"n2"},
+		}
+		in.Status.Members[1].Ineligible = tc.ineligible
+		if got := Verdict(Findings(*in.Status)); got != tc.wantStatus {
+			t.Errorf("%s: the verdict of the status = %s, want %s", name, got, tc.wantStatus)
+		}
+		got, _ := slicesx.Find(Examine(in).Findings, func(f doctor.Finding) bool { return f.ID == "standby" })
+		if got.Severity != tc.wantDoctor {
+			t.Errorf("%s: the doctor's standby finding = %+v, want severity %s", name, got, tc.wantDoctor)
+		}
+	}
+}
+
 func TestStandbyFollowsForecast(t *testing.T) {
 	n2 := []string{"n2"}
 	for name, tc := range map[string]struct {
@@ -120,7 +145,6 @@ func TestStandbyFollowsForecast(t *testing.T) {
 		want    finding.Severity // zero for no finding
 	}{
 		"healthy":     {nodestatus.Outcome{Result: nodestatus.ResultHealthy, Successors: n2}, finding.OK},
-		"unhealthy":   {nodestatus.Outcome{Result: nodestatus.ResultUnhealthy, Successors: n2}, finding.Broken},
 		"unknown":     {nodestatus.Outcome{Result: nodestatus.ResultUnknown, Code: nodestatus.CodeSettling}, 0},
 		"quorum lost": {nodestatus.Outcome{Result: nodestatus.ResultDown, Code: nodestatus.CodeQuorumLost}, 0},
 		"replicas": {nodestatus.Outcome{Result: nodestatus.ResultDown, Code: nodestatus.CodeOtherRole, Successors: n2},

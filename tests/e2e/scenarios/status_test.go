@@ -71,8 +71,8 @@ func checkConsistent(t *testing.T, s nodestatus.Status) {
 		}
 	}
 	if broken := report.Broken > 0; worst >= finding.Outage && !broken || worst == finding.OK && broken {
-		t.Errorf("the status of %s is %s and the doctor has %d broken findings, want some in an outage and none if healthy",
-			s.Node, worst, report.Broken)
+		t.Errorf("the status of %s is %s and the doctor has %d broken findings, want some in an outage and none if "+
+			"healthy; it reports %+v", s.Node, worst, report.Broken, report.Findings)
 		return
 	}
 	voters, _ := s.VoterCounts()
