@@ -150,22 +150,16 @@ func (b *benchmark) pauses(ctx context.Context, until time.Time) (err error) {
 
 // pauseRound subjects each site to each disturbance once.
 func (b *benchmark) pauseRound(ctx context.Context, sites []*site) error {
-	trials := make([][]pauseTrial, len(sites))
-	errs := make([]error, len(sites))
-	var wg sync.WaitGroup
-	for i, s := range sites {
-		wg.Go(func() {
-			for _, d := range disturbances {
-				trial, err := s.runTrial(ctx, d)
-				if err != nil {
-					errs[i] = fmt.Errorf("%s, %s: %w", s.name, d.name, err)
-					return
-				}
-				trials[i] = append(trials[i], trial)
+	trials, errs := inParallel(sites, func(s *site) (done []pauseTrial, _ error) {
+		for _, d := range disturbances {
+			trial, err := s.runTrial(ctx, d)
+			if err != nil {
+				return done, fmt.Errorf("%s, %s: %w", s.name, d.name, err)
 			}
-		})
-	}
-	wg.Wait()
+			done = append(done, trial)
+		}
+		return done, nil
+	})
 	b.Pauses = append(b.Pauses, slices.Concat(trials...)...)
 	return errors.Join(errs...)
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/netip"
-	"sync"
 	"time"
 
 	"github.com/quorate/quorate/tests/e2e/lab"
@@ -55,15 +54,9 @@ func (b *benchmark) tolerance(ctx context.Context, _ time.Time) (err error) {
 			return fmt.Errorf("start %s: %w", name, err)
 		}
 	}
-	pauses := make([]time.Duration, len(targets))
-	errs := make([]error, len(targets))
-	var wg sync.WaitGroup
-	for i, t := range targets {
-		wg.Go(func() {
-			pauses[i], errs[i] = longestPause(func(d time.Duration) (bool, error) { return t.survivesPause(ctx, d) })
-		})
-	}
-	wg.Wait()
+	pauses, errs := inParallel(targets, func(t *pauseTarget) (time.Duration, error) {
+		return longestPause(func(d time.Duration) (bool, error) { return t.survivesPause(ctx, d) })
+	})
 	for i, t := range targets {
 		if errs[i] != nil {
 			errs[i] = fmt.Errorf("%s: %w", t.name, errs[i])
