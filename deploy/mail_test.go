@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/quorate/quorate/tests/testutil/manual"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -45,7 +46,7 @@ func TestMailRecipe(t *testing.T) {
 	received := make(chan string, 1)
 	go func() { received <- receiveMail(l) }()
 
-	_, section, _ := strings.Cut(string(must.Get(os.ReadFile("../docs/hooks.md"))(t)), "## Email notifications")
+	section := manual.Read(t, "../docs/hooks.md")[0].Section(t, "Email notifications")
 	_, script, _ := strings.Cut(section, "```sh")
 	script, _, _ = strings.Cut(script, "```")
 	script = strings.NewReplacer("\n   ", "\n", "smtp://localhost", "smtp://"+l.Addr().String()).Replace(script)

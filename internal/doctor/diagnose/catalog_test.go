@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/quorate/quorate/internal/finding"
+	"github.com/quorate/quorate/tests/testutil/manual"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -44,15 +45,7 @@ func sentence(s string) string {
 	return s + "."
 }
 
-var (
-	sectionHeadingPattern = regexp.MustCompile(`(?m)^##+ (.+)$`)
-	notInAnchorPattern    = regexp.MustCompile(`[^\pL\pN_-]`)
-)
-
-// anchorOf returns the anchor that GitHub derives from a heading.
-func anchorOf(heading string) string {
-	return notInAnchorPattern.ReplaceAllString(strings.ToLower(strings.ReplaceAll(heading, " ", "-")), "")
-}
+var sectionHeadingPattern = regexp.MustCompile(`(?m)^##+ (.+)$`)
 
 // topicLink returns a Markdown link to a section of the manual. It reads the link text from the
 // page, so that the catalog does not have to repeat the heading.
@@ -61,7 +54,7 @@ func topicLink(t *testing.T, topic string) string {
 	page, anchor, _ := strings.Cut(topic, "#")
 	text := string(must.Get(os.ReadFile(docsDir + page))(t))
 	for _, m := range sectionHeadingPattern.FindAllStringSubmatch(text, -1) {
-		if anchorOf(m[1]) == anchor {
+		if manual.Anchor(m[1]) == anchor {
 			return fmt.Sprintf("[%s](%s)", m[1], topic)
 		}
 	}
@@ -91,7 +84,7 @@ func renderFindingsPage(t *testing.T) string {
 	var b strings.Builder
 	b.WriteString(findingsPageHeader + "\n")
 	for _, s := range catalogSections {
-		fmt.Fprintf(&b, "- [%s](#%s)\n", s.heading, anchorOf(s.heading))
+		fmt.Fprintf(&b, "- [%s](#%s)\n", s.heading, manual.Anchor(s.heading))
 	}
 	for _, s := range catalogSections {
 		fmt.Fprintf(&b, "\n## %s\n", s.heading)
@@ -119,7 +112,7 @@ func TestFindingAnchors(t *testing.T) {
 	page := string(must.Get(os.ReadFile(findingsPagePath))(t))
 	headings := map[string][]string{}
 	for _, m := range regexp.MustCompile(`(?m)^#+ (.+)$`).FindAllStringSubmatch(page, -1) {
-		anchor := anchorOf(m[1])
+		anchor := manual.Anchor(m[1])
 		headings[anchor] = append(headings[anchor], m[0])
 	}
 	want := map[string]string{"findings": "# Findings"} // the alert rules link to the title

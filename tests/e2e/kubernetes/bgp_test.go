@@ -1,7 +1,6 @@
 package kubernetes
 
 import (
-	"bytes"
 	"maps"
 	"net/netip"
 	"os"
@@ -16,6 +15,7 @@ import (
 	"github.com/quorate/quorate/internal/util/slicesx"
 	"github.com/quorate/quorate/tests/e2e/lab"
 	"github.com/quorate/quorate/tests/testutil/eventually"
+	"github.com/quorate/quorate/tests/testutil/manual"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -30,14 +30,8 @@ const routerConfig = `router bgp 65001
 // readBGPRecipe returns the two YAML blocks of the manual's BGP recipe.
 func readBGPRecipe(t *testing.T) (values, service []byte) {
 	t.Helper()
-	const page, heading = "docs/kubernetes/services.md", "## Announce a Service with BGP"
-	text := must.Get(os.ReadFile(repoRoot + "/" + page))(t)
-	_, recipe, found := bytes.Cut(text, []byte("\n"+heading+"\n"))
-	if !found {
-		t.Fatalf("%s has no heading %q", page, heading)
-	}
-	recipe, _, _ = bytes.Cut(recipe, []byte("\n## "))
-	blocks := regexp.MustCompile("(?s)```yaml\n(.*?) *```").FindAllSubmatch(recipe, -1)
+	recipe := manual.Read(t, repoRoot+"/docs/kubernetes/services.md")[0].Section(t, "Announce a Service with BGP")
+	blocks := regexp.MustCompile("(?s)```yaml\n(.*?) *```").FindAllSubmatch([]byte(recipe), -1)
 	if len(blocks) != 2 {
 		t.Fatalf("the recipe has %d YAML blocks, want the Helm values and the Service", len(blocks))
 	}

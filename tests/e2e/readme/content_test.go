@@ -1,14 +1,12 @@
 package readme
 
 import (
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"testing"
 
 	"github.com/quorate/quorate/tests/testutil/manual"
-	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 var numberPattern = regexp.MustCompile(`\d+(?:\.\d+)*`)
@@ -16,8 +14,7 @@ var numberPattern = regexp.MustCompile(`\d+(?:\.\d+)*`)
 // numbersIn returns the figures and versions in a section of a README, in order.
 func numbersIn(t *testing.T, file, title string) []string {
 	t.Helper()
-	text := string(must.Get(os.ReadFile(file))(t))
-	return numberPattern.FindAllString(must.Get(findSection(text, title))(t), -1)
+	return numberPattern.FindAllString(manual.Read(t, file)[0].Section(t, title), -1)
 }
 
 // TestSameFigures checks that the READMEs state the same measurements and tested versions.

@@ -7,6 +7,8 @@ import (
 	"os"
 	"regexp"
 	"strings"
+
+	"github.com/quorate/quorate/tests/testutil/manual"
 )
 
 // A command is a shell command line from the README.
@@ -85,8 +87,7 @@ func links(text string) (out []string) {
 func anchors(text string) map[string]bool {
 	out := map[string]bool{}
 	for _, m := range headingPattern.FindAllStringSubmatch(codeBlockPattern.ReplaceAllString(text, ""), -1) {
-		name := strings.ToLower(strings.ReplaceAll(m[1], " ", "-"))
-		out[notInAnchor.ReplaceAllString(name, "")] = true
+		out[manual.Anchor(m[1])] = true
 	}
 	for _, m := range htmlAnchor.FindAllStringSubmatch(text, -1) {
 		out[m[1]] = true
@@ -98,5 +99,4 @@ var (
 	htmlAnchor     = regexp.MustCompile(`<a id="([^"]+)">`)
 	linkPattern    = regexp.MustCompile(`\]\(([^)\s]+)\)`)
 	headingPattern = regexp.MustCompile(`(?m)^#+ (.+)$`)
-	notInAnchor    = regexp.MustCompile(`[^\pL\pN_-]`)
 )

@@ -24,16 +24,6 @@ var (
 	filePattern = regexp.MustCompile(`(?m)^# (/\S+) on all\b`)
 )
 
-// findSection returns the text below the second-level heading with the given title.
-func findSection(page, title string) (string, error) {
-	_, text, found := strings.Cut(page, "\n## "+title+"\n")
-	if !found {
-		return "", fmt.Errorf("the page has no section %q", title)
-	}
-	text, _, _ = strings.Cut(text, "\n## ")
-	return text, nil
-}
-
 // parseSteps returns the steps in a section of the manual. A console block holds commands after a
 // prompt that names the host, each followed by its output. Any other block is a step only if a
 // comment in it names a file.

@@ -16,6 +16,7 @@ import (
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/tests/e2e/lab"
 	"github.com/quorate/quorate/tests/testutil/eventually"
+	"github.com/quorate/quorate/tests/testutil/manual"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -89,7 +90,7 @@ func (h *host) writeStepFile(t *testing.T, st step) {
 
 func readSection(t *testing.T, page, title string) string {
 	t.Helper()
-	return must.Get(findSection(string(must.Get(os.ReadFile("../../../docs/"+page))(t)), title))(t)
+	return manual.Read(t, docsDir+"/"+page)[0].Section(t, title)
 }
 
 // follow performs the steps in a section of the manual, and checks the promises, which must be in

@@ -53,6 +53,25 @@ func (p Page) ForMaintainers() bool { return filepath.Base(filepath.Dir(p.Path))
 // Moved reports whether the page only keeps the links of released builds working.
 func (p Page) Moved() bool { return strings.HasPrefix(p.Text, "# This page has moved\n") }
 
+// Section returns the text below the second-level heading with the given title. It fails the test if
+// the page has no such heading.
+func (p Page) Section(t testing.TB, title string) string {
+	t.Helper()
+	_, text, found := strings.Cut(p.Text, "\n## "+title+"\n")
+	if !found {
+		t.Fatalf("%s has no section %q", p.Path, title)
+	}
+	text, _, _ = strings.Cut(text, "\n## ")
+	return text
+}
+
+var notInAnchor = regexp.MustCompile(`[^\pL\pN_-]`)
+
+// Anchor returns the anchor that GitHub derives from a heading.
+func Anchor(heading string) string {
+	return notInAnchor.ReplaceAllString(strings.ToLower(strings.ReplaceAll(heading, " ", "-")), "")
+}
+
 // Code is the content of a code block or of an inline code span.
 type Code struct {
 	Text     string
