@@ -59,8 +59,8 @@ func TestNoDeveloperDetails(t *testing.T) {
 // TestEarlierBuildsInOnePlace checks that no page for users but upgrade.md describes earlier builds.
 // The only other commit that a page may name is the measured one, which follows a dot in a version.
 func TestEarlierBuildsInOnePlace(t *testing.T) {
-	mention := regexp.MustCompile(`(?i)\b(?:earlier|older|previous)\s+(?:builds?|releases?|versions?)\b|` +
-		`(?:^|[^.\w])[0-9a-f]{7,8}\b`)
+	mention := regexp.MustCompile(`(?im)\b(?:earlier|older|previous)\s+(?:builds?|releases?|versions?)\b|` +
+		`(?:^|[^.\w])[0-9a-f]{7,8}\b|^#+ .*\b[0-9a-f]{7,40}\b`)
 	for _, page := range userPages(t) {
 		if filepath.Base(page.Path) == "upgrade.md" {
 			continue
