@@ -30,6 +30,9 @@ const (
 	rekeyTimeout    = 2 * time.Second
 )
 
+// clientIdleTimeout is how long a Client keeps a connection that carries no call.
+const clientIdleTimeout = 30 * time.Second
+
 // A Peer identifies a node to call.
 type Peer struct {
 	Address  netip.AddrPort
@@ -65,9 +68,8 @@ func newLink(cfg Config) *Link {
 				}
 				return l.dial(ctx, to, ProtocolRPC, nil)
 			},
-			MaxIdleConnsPerHost: 2,
-			// Shorter than the server's IdleTimeout, so that the client closes first.
-			IdleConnTimeout:        30 * time.Second,
+			MaxIdleConnsPerHost:    2,
+			IdleConnTimeout:        clientIdleTimeout,
 			MaxResponseHeaderBytes: 8 << 10,
 			DisableCompression:     true,
 		},
@@ -93,7 +95,8 @@ func callTyped[T any](
 	return reply, err
 }
 
-// Hello asks a node to describe itself.
+// Hello asks a node to describe itself. Callers take a failure as a sign that the node is not
+// running, so the call is repeated on another connection if the node has closed a reused one.
 func (c *Client) Hello(ctx context.Context, to Peer) (election.Hello, error) {
 	return callTyped[election.Hello](ctx, c, to, pathHello, helloTimeout, struct{}{})
 }
@@ -170,10 +173,12 @@ func (c *Client) call(ctx context.Context, to Peer, path string, timeout time.Du
 		return fmt.Errorf("call %s of node %s: %w", path, to.Address, err)
 	}
 	id := c.link.cfg.Identity()
-	// Omit the cluster ID, so that a node of a separately formed cluster with the same name replies
-	// instead of refusing the call.
 	if path == pathHello {
+		// Omit the cluster ID, so that a node of a separately formed cluster with the same name
+		// replies instead of refusing the call.
 		id.ClusterID = fsm.ClusterID{}
+		// Allow net/http to repeat the request. A header without a value is not sent.
+		r.Header["Idempotency-Key"] = nil
 	}
 	r.Header.Set("Content-Type", "application/json")
 	if c.link.cfg.UserAgent != "" {

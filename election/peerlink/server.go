@@ -25,6 +25,15 @@ import (
 // the proposer of a committed command might get no reply.
 const shutdownGracePeriod = 200 * time.Millisecond
 
+const (
+	// serverIdleTimeout is how long the server waits for the next request on a connection. A call
+	// fails if the server closes the connection while the request is on its way, so the client must
+	// give up on an idle connection well before the server does.
+	serverIdleTimeout = 2 * clientIdleTimeout
+	// bodyTimeout is how long the body of a request may take to arrive after its header.
+	bodyTimeout = 5 * time.Second
+)
+
 // serveRPC serves RPCs until ctx is done, and returns after all handlers have returned.
 func (l *Link) serveRPC(ctx context.Context, h Handlers) error {
 	calls, cancelCalls := context.WithCancel(context.WithoutCancel(ctx))
@@ -36,13 +45,17 @@ func (l *Link) serveRPC(ctx context.Context, h Handlers) error {
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if running.TryRLock() {
 				defer running.RUnlock()
+				// If the connection is closed, the next read reports the error.
+				_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(bodyTimeout))
 				handler.ServeHTTP(w, r)
 			}
 		}),
-		ReadHeaderTimeout: 2 * time.Second,
-		ReadTimeout:       5 * time.Second,
+		// For a connection's first request, ReadHeaderTimeout and ReadTimeout run from the handshake.
+		// The client pools a new connection unused if the call that dialled it has ended or found
+		// another connection, so neither may be shorter than IdleTimeout.
+		ReadHeaderTimeout: serverIdleTimeout,
+		IdleTimeout:       serverIdleTimeout,
 		WriteTimeout:      15 * time.Second,
-		IdleTimeout:       time.Minute,
 		MaxHeaderBytes:    8 << 10,
 		ErrorLog:          slog.NewLogLogger(l.cfg.Log.Handler(), slog.LevelWarn),
 		BaseContext:       func(net.Listener) context.Context { return calls },
