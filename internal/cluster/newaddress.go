@@ -48,17 +48,20 @@ func (m *Member) recordOwnAddress(ctx context.Context) error {
 }
 
 // checkOldAddressVacated returns an error if node asks for a new address while the same instance
-// still replies at the registered one.
+// still replies at the registered one, or if ctx ends before that is known.
 func (m *Member) checkOldAddressVacated(ctx context.Context, node fsm.Node) error {
 	registered, known := m.raft.State().Nodes[node.ID]
 	if !known || registered.Address == node.Address {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, duplicateQueryTimeout)
+	query, cancel := context.WithTimeout(ctx, duplicateQueryTimeout)
 	defer cancel()
 	var occupant fsm.Node
-	if h, err := m.Client().Hello(ctx, peerlink.Peer{Address: registered.Address}); err == nil {
+	if h, err := m.Client().Hello(query, peerlink.Peer{Address: registered.Address}); err == nil {
 		occupant = h.Node
+	}
+	if err := ctx.Err(); err != nil {
+		return fmt.Errorf("check whether node %s still runs at %s: %w", registered.Name, registered.Address, err)
 	}
 	if votes.MayRecordAddress(registered, occupant) {
 		return nil

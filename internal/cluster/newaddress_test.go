@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"net"
 	"net/netip"
@@ -52,6 +53,19 @@ func TestLeaderUpdatesRaftAddress(t *testing.T) {
 	eventually.True(t, "Raft uses the new address of n2", 2*maintenanceInterval, func() bool {
 		return raftAddress() == newAddr
 	})
+}
+
+// TestCancelledQueryDoesNotVacateAddress checks that a copy does not get its address recorded by
+// disconnecting before the original has replied.
+func TestCancelledQueryDoesNotVacateAddress(t *testing.T) {
+	leader := startSingleNodeCluster(t)
+	clone := leader.self
+	clone.Address = reserveAddress(t)
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if err := leader.checkOldAddressVacated(ctx, clone); !errors.Is(err, context.Canceled) {
+		t.Errorf("checkOldAddressVacated() with a cancelled context = %v, want context.Canceled", err)
+	}
 }
 
 // startSingleNodeCluster runs a member on loopback, and returns once it has formed its cluster.
