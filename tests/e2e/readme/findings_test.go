@@ -2,12 +2,11 @@ package readme
 
 import (
 	"cmp"
-	"os"
 	"regexp"
 	"strings"
 	"testing"
 
-	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/manual"
 )
 
 // findingSubjects has the words with which the manual describes a finding, where it does not use
@@ -84,7 +83,7 @@ func sectionAt(page, anchor string) (title, text string) {
 func checkFindingLink(t *testing.T, id, label, target string) {
 	t.Helper()
 	page, anchor, _ := strings.Cut(target, "#")
-	title, text := sectionAt(string(must.Get(os.ReadFile("../../../docs/"+page))(t)), anchor)
+	title, text := sectionAt(manual.Read(t, docsDir+"/"+page)[0].Text, anchor)
 	if title == "" {
 		t.Errorf("the finding %s links to %s, want a link with the anchor of a section", id, target)
 		return
@@ -101,7 +100,7 @@ func checkFindingLink(t *testing.T, id, label, target string) {
 // TestFindingTopics checks that every link of a finding leads to a section that mentions the finding.
 func TestFindingTopics(t *testing.T) {
 	labelledLink := regexp.MustCompile(`\[([^\]]+)\]\(([^)\s]+)\)`)
-	findings := string(must.Get(os.ReadFile("../../../docs/findings.md"))(t))
+	findings := manual.Read(t, docsDir+"/findings.md")[0].Text
 	linked := map[string]bool{}
 	for _, entry := range strings.Split(findings, "\n### ")[1:] {
 		id, text, _ := strings.Cut(entry, "\n")
