@@ -205,7 +205,10 @@ func TestKeepalivedExample(t *testing.T) {
 	}
 }
 
-const unitFile = "systemd/quorate.service"
+const (
+	unitFile    = "systemd/quorate.service"
+	sandboxFile = "systemd/00-sandbox.conf"
+)
 
 func readUnit(t *testing.T) map[string][]string {
 	t.Helper()
@@ -266,6 +269,16 @@ func TestUnit(t *testing.T) {
 	if d, err := time.ParseDuration(strings.Join(u["Service.WatchdogSec"], "")); err != nil || d < time.Second {
 		t.Errorf("WatchdogSec = %q (parse error: %v), want at least 1s", u["Service.WatchdogSec"], err)
 	}
+}
+
+// TestSandbox checks that the drop-in replaces the unit's lists, and allows what the daemon needs.
+func TestSandbox(t *testing.T) {
+	u := readUnitFile(t, sandboxFile)
+	for key := range readUnit(t) {
+		if values, ok := u[key]; ok && values[0] != "" {
+			t.Errorf("%s sets %s to %q, want an empty value first, which resets the unit's list", sandboxFile, key, values)
+		}
+	}
 	caps := strings.Fields(strings.Join(u["Service.CapabilityBoundingSet"], " "))
 	for _, c := range []string{"CAP_NET_ADMIN", "CAP_NET_RAW", "CAP_BPF", "CAP_SYS_ADMIN"} {
 		if !slices.Contains(caps, c) {
@@ -283,12 +296,13 @@ func TestUnit(t *testing.T) {
 // TestUnitBreaksNothing lists the systemd settings that would break the daemon or prevent its
 // restart after a crash.
 func TestUnitBreaksNothing(t *testing.T) {
-	u := readUnit(t)
-	for _, key := range []string{"ProtectClock", "PrivateNetwork", "PrivateUsers", "PrivateDevices",
-		"ProtectKernelTunables", "DynamicUser", "User",
-		"RestartPreventExitStatus"} {
-		if v, have := u["Service."+key]; have {
-			t.Errorf("%s sets %s=%s, want it unset for the reason given in the unit's comments", unitFile, key, v)
+	for _, file := range []string{unitFile, sandboxFile} {
+		u := readUnitFile(t, file)
+		for _, key := range []string{"ProtectClock", "PrivateNetwork", "PrivateUsers", "PrivateDevices",
+			"ProtectKernelTunables", "DynamicUser", "User", "RestartPreventExitStatus"} {
+			if v, have := u["Service."+key]; have {
+				t.Errorf("%s sets %s=%s, want it unset, because it breaks the daemon or its restart", file, key, v)
+			}
 		}
 	}
 }

@@ -30,6 +30,7 @@ contents:
   - {src: deploy/systemd/quorate.service, dst: /usr/lib/systemd/system/quorate.service, file_info: {mode: 0644}}
   - {src: deploy/systemd/quorate-guard.service, dst: /usr/lib/systemd/system/quorate-guard.service, file_info: {mode: 0644}}
   - {src: deploy/systemd/quorate-witness.service, dst: /usr/lib/systemd/system/quorate-witness.service, file_info: {mode: 0644}}
+  - {src: deploy/systemd/00-sandbox.conf, dst: /usr/lib/quorate/00-sandbox.conf, file_info: {mode: 0644}}
   # The unit creates /run/quorate and /var/lib/quorate. quorate check treats a host that has the
   # latter as a node.
   - {dst: /etc/quorate, type: dir, file_info: {mode: 0750}}

@@ -124,8 +124,8 @@ var (
 func (t *translation) reportScriptIdioms(fsys fs.FS, doc fsm.Document) {
 	origins := t.scriptOrigins()
 	for _, m := range installed.Search(fsys, doc, startsInBackground) {
-		t.report(origins.find(m.Path), Changed, "%s starts a background process, which keeps running, but shares "+
-			"the daemon's systemd sandbox and is killed when the daemon stops; start a service with systemctl instead",
+		t.report(origins.find(m.Path), Changed, "%s starts a background process, which keeps running, but "+
+			"is killed when the daemon stops; start a service with systemctl instead",
 			m.Location)
 	}
 	for _, m := range installed.Search(fsys, fsm.Document{Checks: doc.Checks}, trapsTermination) {

@@ -15,11 +15,11 @@ import (
 // This file reports where the imported configuration, although translated faithfully, will not
 // behave as it did under keepalived.
 
-// reviewScripts reports health checks and hooks that quorate's systemd sandbox breaks, that depend
-// on keepalived, or that cannot fail. Scripts that exist in fsys are read too.
+// reviewScripts reports health checks and hooks that depend on keepalived or that cannot fail.
+// Scripts that exist in fsys are read too.
 func (t *translation) reviewScripts(fsys fs.FS, doc fsm.Document) {
 	origins := t.scriptOrigins()
-	for _, p := range installed.Review(fsys, doc, installed.PackagedSandbox()) {
+	for _, p := range installed.Review(fsys, doc) {
 		t.report(origins.find(p.Path), Decision, joinHint(p.Text, p.Hint))
 	}
 }

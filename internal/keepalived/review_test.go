@@ -46,16 +46,16 @@ func TestReview(t *testing.T) {
 		script, instance string
 		want, wantNot    string
 	}{
-		{
-			script: "script /root/check.sh",
-			want:   "n1:1: needs a decision: vrrp_script app: the command uses /root/check.sh",
-		},
+		{script: "script /root/check.sh", wantNot: "/root"},
 		{
 			script:   plain,
-			instance: "notify_master /home/a/up.sh",
-			want:     "n1:8: needs a decision: notify_master /home/a/up.sh: the command uses",
+			instance: "notify_master /opt/stop.sh",
+			want:     "n1:8: needs a decision: notify_master /opt/stop.sh: /opt/stop.sh (line 2) controls",
 		},
-		{script: "script /opt/stop.sh", want: "/opt/stop.sh (line 2) fails over by stopping keepalived"},
+		{
+			script: "script /opt/stop.sh",
+			want:   "n1:1: needs a decision: vrrp_script app: /opt/stop.sh (line 2) fails over by stopping keepalived",
+		},
 		{script: `script "killall -0 keepalived"`, want: "fails on every node once keepalived is stopped"},
 		{script: `script "exit 0"`, want: "can never move a group"},
 		{script: plain, wantNot: "vrrp_script"},

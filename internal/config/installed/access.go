@@ -29,8 +29,7 @@ type HostReview struct {
 // symbolic links, and checks that each program can be executed, and that its user is permitted to.
 func ReviewOnHost(doc fsm.Document) HostReview {
 	root := os.DirFS("/")
-	sandbox := LoadSandbox(root)
-	out := HostReview{Suspect: Review(root, doc, sandbox)}
+	out := HostReview{Suspect: Review(root, doc)}
 	unverified := unverifiableKeys(doc)
 	for _, p := range Missing(doc) {
 		if unverified[p.Path] {
@@ -41,13 +40,14 @@ func ReviewOnHost(doc fsm.Document) HostReview {
 		}
 	}
 	unusable, inShell := reviewExecutables(root, doc)
-	out.Unusable = slices.Concat(out.Unusable, reviewAccess(doc, sandbox), unusable)
+	inaccessible := reviewAccess(doc, loadUnit(root, daemonUnit).sandbox())
+	out.Unusable = slices.Concat(out.Unusable, inaccessible, unusable)
 	out.Suspect = append(out.Suspect, inShell...)
 	return out
 }
 
 // unverifiableKeys returns the keys of the commands that run as another user, and whose program this
-// process may not inspect. In its sandbox, the daemon cannot enter a private directory of that user.
+// process may not inspect. In a sandbox, the daemon cannot enter a private directory of that user.
 func unverifiableKeys(doc fsm.Document) map[string]bool {
 	out := map[string]bool{}
 	for _, a := range doc.Actions() {
@@ -61,30 +61,49 @@ func unverifiableKeys(doc fsm.Document) map[string]bool {
 	return out
 }
 
-func reviewAccess(doc fsm.Document, sandbox Sandbox) []config.Problem {
+func isRoot(user string) bool { return user == "" || user == "root" || user == "0" }
+
+// reviewAccess reports the programs that exist, but that the daemon cannot start because of their
+// permissions or its sandbox.
+func reviewAccess(doc fsm.Document, s sandbox) []config.Problem {
 	var p problemList
 	for _, a := range doc.Actions() {
 		c, ok := a.Does.(fsm.CommandCheck)
-		if !ok || len(c.Argv) == 0 || sandbox.hiddenBy(c.Argv[0]) != "" { // Review reports hidden programs
+		if !ok || len(c.Argv) == 0 {
 			continue
 		}
 		program, err := filepath.EvalSymlinks(c.Argv[0])
 		if err != nil {
 			continue // Missing reports it
 		}
-		r := reviewer{problems: &p, key: a.Path, sandbox: sandbox}
-		r.checkVisible("the symbolic link "+c.Argv[0], program)
+		r := reviewer{problems: &p, key: a.Path}
+		r.checkVisible(s, "the command", c.Argv[0])
+		r.checkVisible(s, "the symbolic link "+c.Argv[0], program)
 		if len(r.advised) == 0 {
-			r.checkPermissions(program, cmp.Or(c.User, "0"))
+			r.checkPermissions(s, program, cmp.Or(c.User, "0"))
 		}
 	}
 	return p
 }
 
+// checkVisible warns if the sandbox hides a program that subject uses.
+func (r *reviewer) checkVisible(s sandbox, subject, program string) {
+	setting := s.hiddenBy(program)
+	if setting == "" {
+		return
+	}
+	fix := fixLeaveHome
+	if setting == privateTmp {
+		fix = fixLeaveTmp
+	}
+	r.warn(fmt.Sprintf("%s uses %s, which the daemon cannot see because of %s in its systemd sandbox",
+		subject, program, setting), fix)
+}
+
 // checkPermissions warns if file modes keep the user from executing the program.
-func (r *reviewer) checkPermissions(program, userName string) {
+func (r *reviewer) checkPermissions(s sandbox, program, userName string) {
 	u, err := lookupUser(userName)
-	if err != nil || u.Uid == "0" && !r.sandbox.NoDACOverride {
+	if err != nil || u.Uid == "0" && !s.noDACOverride {
 		return
 	}
 	if info, err := os.Stat(program); err != nil || info.Mode().Perm()&0o111 == 0 {

@@ -8,11 +8,6 @@ const (
 	fixLeaveHome
 	fixLeaveTmp
 	fixTestService
-	fixOwnService
-	fixSMTP
-	fixWritePath
-	fixMountUnit
-	fixRunAsRoot
 	fixRemoveCommand
 	fixReplaceStop
 	fixExitStatus
@@ -21,20 +16,14 @@ const (
 )
 
 const (
-	hintMove     = "move it to a directory such as /usr/local/bin, /etc/quorate or /run, or set "
+	hintMove     = "move it to /usr/local/bin, or set "
 	hintEditUnit = " with `systemctl edit quorate`"
 )
 
 var hints = map[remedy]string{
-	fixLeaveHome:   hintMove + protectHome + "=no" + hintEditUnit,
-	fixLeaveTmp:    hintMove + privateTmp + "=no" + hintEditUnit,
-	fixTestService: "test the service behind the VIP instead, or remove the health check",
-	fixOwnService:  "do this in a separate service, and start it with `systemctl start`",
-	fixSMTP: "send the message over SMTP instead, for example with curl; see " +
-		"docs/hooks.md#email-notifications",
-	fixWritePath:     "write to /run or /var instead, or add the path to ReadWritePaths" + hintEditUnit,
-	fixMountUnit:     "use a systemd mount unit, and start or stop it with systemctl",
-	fixRunAsRoot:     "remove user, so that the health check runs as root",
+	fixLeaveHome:     hintMove + protectHome + "=no" + hintEditUnit,
+	fixLeaveTmp:      hintMove + privateTmp + "=no" + hintEditUnit,
+	fixTestService:   "test the service behind the VIP instead, or remove the health check",
 	fixRemoveCommand: "remove that command, unless keepalived still runs as a load balancer",
 	fixReplaceStop:   "replace that command with `exit 1`",
 	fixExitStatus: "make it exit with a nonzero status when the service is down, " +

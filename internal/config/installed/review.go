@@ -1,7 +1,6 @@
 package installed
 
 import (
-	"fmt"
 	"io/fs"
 	"path"
 	"regexp"
@@ -13,23 +12,18 @@ import (
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
-// Review returns warnings about health checks and hooks that will not do under quorate what they do
-// in a shell or under keepalived: those that the sandbox breaks, that depend on keepalived, or that
-// cannot fail. It reads scripts from root, skips those that are missing, and executes nothing.
-func Review(root fs.FS, doc fsm.Document, sandbox Sandbox) []config.Problem {
+// Review returns warnings about health checks and hooks that depend on keepalived, and about health
+// checks that cannot fail. It reads scripts from root, skips those that are missing, and executes
+// nothing.
+func Review(root fs.FS, doc fsm.Document) []config.Problem {
 	var p problemList
 	// Thousands of groups can share a script, so it is examined once as a check and once as a hook.
 	seen := map[bool]map[string]bool{true: {}, false: {}}
 	for _, a := range doc.Actions() {
-		r := reviewer{problems: &p, key: a.Path, sandbox: sandbox, isCheck: strings.HasPrefix(a.Path, "checks.")}
-		r.root = root
+		r := reviewer{problems: &p, key: a.Path, isCheck: strings.HasPrefix(a.Path, "checks.")}
 		switch action := a.Does.(type) {
 		case fsm.CommandCheck:
 			r.reviewCommand(action, loadSources(root, action.Argv, seen[r.isCheck]))
-		case fsm.FileCheck:
-			r.checkVisible("the health check", action.Path)
-		case fsm.HTTPCheck:
-			r.checkVisible("the health check", action.CA)
 		case fsm.ProcessOrUnit:
 			if action == "keepalived" || action == "keepalived.service" {
 				r.warn("the health check tests keepalived, so it fails on every node once keepalived is stopped",
@@ -45,8 +39,6 @@ type reviewer struct {
 	problems *problemList
 	key      string // configuration key of the health check or hook
 	isCheck  bool
-	sandbox  Sandbox
-	root     fs.FS    // the host's file system
 	advised  []remedy // the remedies given so far
 }
 
@@ -62,82 +54,10 @@ func (r *reviewer) reviewCommand(c fsm.CommandCheck, sources []source) {
 	usesKeepalived := false
 	for _, s := range sources {
 		usesKeepalived = r.checkKeepalived(s) || usesKeepalived
-		if !s.isSystemScript() {
-			r.checkPaths(s)
-			r.checkPrivileges(s, c.User)
-			r.checkSetID(s, c)
-		}
 	}
 	if r.isCheck && !usesKeepalived {
 		r.checkCanFail(c.Argv, sources)
 		r.checkFindsOwnShell(c.Argv)
-	}
-}
-
-// checkVisible warns if the sandbox hides a file that subject uses.
-func (r *reviewer) checkVisible(subject, name string) {
-	setting := r.sandbox.hiddenBy(name)
-	if setting == "" {
-		return
-	}
-	fix := fixLeaveHome
-	if setting == privateTmp {
-		fix = fixLeaveTmp
-	}
-	r.warn(fmt.Sprintf("%s uses %s, which the daemon cannot see because of %s in its systemd sandbox",
-		subject, name, setting), fix)
-}
-
-// writtenPath matches a file that is the target of a redirection, tee or touch.
-var writtenPath = regexp.MustCompile(`(?:>|\b(?:tee(?:\s+-a)?|touch)\s)\s*["']?(/[\w.+@/-]+)`)
-
-// checkPaths warns about files that s cannot see or write in the sandbox.
-func (r *reviewer) checkPaths(s source) {
-	written := map[string]bool{}
-	for _, l := range s.lines {
-		for _, m := range writtenPath.FindAllStringSubmatch(l.text, -1) {
-			written[m[1]] = true
-			if r.sandbox.isReadOnly(m[1]) {
-				r.warn(fmt.Sprintf("%s writes to %s, which is read-only because of ProtectSystem in the daemon's systemd sandbox",
-					s.location(l), m[1]),
-					fixWritePath)
-			}
-		}
-		for _, name := range findPaths(l.text) {
-			// A script's own temporary files work in a private /tmp too.
-			isScratch := r.sandbox.hiddenBy(name) == privateTmp &&
-				(written[name] || strings.Contains(l.text, "mktemp"))
-			if !isScratch {
-				r.checkVisible(s.location(l), name)
-			}
-		}
-	}
-}
-
-var (
-	mountCommand  = commandPattern("mount|umount")
-	moduleCommand = commandPattern("modprobe|insmod|rmmod")
-	sudoCommand   = commandPattern("sudo")
-)
-
-// checkPrivileges warns about commands in s that fail, or have no effect, in the sandbox.
-func (r *reviewer) checkPrivileges(s source, user string) {
-	for _, l := range s.lines {
-		// A health check that runs mount usually only lists the mounts.
-		if m := mountCommand.FindStringSubmatch(l.text); m != nil && !r.isCheck && r.sandbox.hasMountNamespace() {
-			r.warn(fmt.Sprintf("%s runs %s, which has no effect outside the daemon's systemd sandbox",
-				s.location(l), m[1]),
-				fixMountUnit)
-		}
-		if m := moduleCommand.FindStringSubmatch(l.text); m != nil && r.sandbox.NoModules {
-			r.warn(fmt.Sprintf("%s runs %s, but the daemon's systemd sandbox lacks CAP_SYS_MODULE",
-				s.location(l), m[1]), fixOwnService)
-		}
-		if !isRoot(user) && r.sandbox.NoNewPrivileges && sudoCommand.MatchString(l.text) {
-			r.warn(fmt.Sprintf("%s runs sudo as user %s, which fails because of NoNewPrivileges in the daemon's systemd sandbox",
-				s.location(l), user),
-				fixRunAsRoot)
-		}
 	}
 }
 

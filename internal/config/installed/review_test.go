@@ -43,16 +43,7 @@ func TestReviewCheckScript(t *testing.T) {
 		"systemctl status nginx >>/var/log/keepalived":           "",
 		"pgrep -F /etc/keepalived/nginx.pid":                     "",
 
-		". /root/env\npidof nginx":                 "(line 2) uses /root/env, which the daemon cannot see because of ProtectHome",
-		"mysqladmin --socket=/tmp/mysql.sock ping": "PrivateTmp",
-		"[ ! -f /var/tmp/down ]":                   "PrivateTmp",
-		"curl -f x >/tmp/out\ngrep ok /tmp/out":    "",
-		"curl -f http://127.0.0.1/home/tmp":        "",
-		"test -f /rootfs/ready":                    "",
-		"pidof nginx >/etc/keepalived/pid":         "writes to /etc/keepalived/pid, which is read-only",
-		"pidof nginx >/etc/quorate/pid":            "",
-		"mount | grep -q /srv":                     "",
-		"sudo pidof nginx":                         "",
+		". /root/env\n[ ! -f /tmp/down ]": "",
 
 		"pidof nginx\nexit 0":                  passes,
 		"pidof nginx || true":                  passes,
@@ -68,16 +59,15 @@ func TestReviewCheckScript(t *testing.T) {
 		"[ $(ps -C nginx | wc -l) -gt 1 ]":     "",
 	} {
 		root := fstest.MapFS{"opt/c.sh": {Data: []byte("#!/bin/sh\n" + body + "\n")}}
-		wantProblem(t, body, Review(root, commandCheck("", "/opt/c.sh"), PackagedSandbox()), want)
+		wantProblem(t, body, Review(root, commandCheck("", "/opt/c.sh")), want)
 	}
 }
 
 func TestReviewConfiguration(t *testing.T) {
 	root := fstest.MapFS{
-		"opt/stop.sh":      {Data: []byte("pidof nginx || pkill keepalived\n")},
-		"opt/strict.sh":    {Data: []byte("#!/bin/sh -e\npidof nginx\nexit 0\n")},
-		"opt/binary":       {Data: []byte("#!\x00 pkill keepalived")},
-		"usr/sbin/service": {Data: []byte("#!/bin/sh\ncd /root\nexec $1\n")},
+		"opt/stop.sh":   {Data: []byte("pidof nginx || pkill keepalived\n")},
+		"opt/strict.sh": {Data: []byte("#!/bin/sh -e\npidof nginx\nexit 0\n")},
+		"opt/binary":    {Data: []byte("#!\x00 pkill keepalived")},
 	}
 	check := func(c fsm.Check) fsm.Document { return fsm.Document{Checks: []fsm.Check{c}} }
 	hook := func(text string) fsm.Document {
@@ -88,66 +78,53 @@ func TestReviewConfiguration(t *testing.T) {
 		doc  fsm.Document
 		want string
 	}{
-		"program in /root": {commandCheck("", "/root/check.sh"),
-			"checks.c.command: the command uses /root/check.sh"},
-		"argument in /home":    {commandCheck("", "/usr/bin/python3", "/home/a/check.py"), "ProtectHome=no"},
-		"file in /tmp":         {check(fsm.Check{File: &fsm.FileCheck{Path: "/tmp/ready"}}), "PrivateTmp=no"},
-		"CA in /root":          {check(fsm.Check{HTTP: &fsm.HTTPCheck{CA: "/root/ca.pem"}}), "/root/ca.pem"},
-		"no CA":                {check(fsm.Check{HTTP: &fsm.HTTPCheck{}}), ""},
-		"keepalived process":   {check(fsm.Check{Process: "keepalived"}), "fails on every node"},
-		"keepalived unit":      {check(fsm.Check{Systemd: "keepalived.service"}), "fails on every node"},
-		"via an interpreter":   {commandCheck("", "/bin/bash", "/opt/stop.sh"), "/opt/stop.sh (line 1) fails over"},
-		"true":                 {commandCheck("", "/bin/true"), "always exits with status 0"},
-		"inline exit 0":        {commandCheck("", "/bin/sh", "-c", "exit 0"), "always exits with status 0"},
-		"imported exit 0":      {imported("exit 0"), "always exits with status 0"},
-		"pgrep in a shell":     {commandCheck("", "/bin/sh", "-c", "pgrep -f app >&- || exit 1"), "finds the shell"},
-		"pgrep with brackets":  {commandCheck("", "/bin/sh", "-c", "pgrep -f 'a[p]p' || exit 1"), ""},
-		"imported pgrep":       {imported("pgrep -f app || exit 1"), ""},
-		"errexit in shebang":   {commandCheck("", "/opt/strict.sh"), ""},
-		"binary":               {commandCheck("", "/opt/binary"), ""},
-		"script of a package":  {commandCheck("", "/usr/sbin/service", "nginx", "status"), ""},
-		"sudo as another user": {commandCheck("nagios", "/usr/bin/sudo", "pidof", "nginx"), "NoNewPrivileges"},
-		"hook that mounts":     {hook("drbdadm primary r0 && mount /dev/drbd0 /srv"), "runs mount"},
-		"hook with modprobe":   {hook("/sbin/modprobe ip_vs"), "CAP_SYS_MODULE"},
+		"program in /root":    {commandCheck("", "/root/check.sh"), ""},
+		"keepalived process":  {check(fsm.Check{Process: "keepalived"}), "fails on every node"},
+		"keepalived unit":     {check(fsm.Check{Systemd: "keepalived.service"}), "fails on every node"},
+		"via an interpreter":  {commandCheck("", "/bin/bash", "/opt/stop.sh"), "/opt/stop.sh (line 1) fails over"},
+		"true":                {commandCheck("", "/bin/true"), "always exits with status 0"},
+		"inline exit 0":       {commandCheck("", "/bin/sh", "-c", "exit 0"), "always exits with status 0"},
+		"imported exit 0":     {imported("exit 0"), "always exits with status 0"},
+		"pgrep in a shell":    {commandCheck("", "/bin/sh", "-c", "pgrep -f app >&- || exit 1"), "finds the shell"},
+		"pgrep with brackets": {commandCheck("", "/bin/sh", "-c", "pgrep -f 'a[p]p' || exit 1"), ""},
+		"imported pgrep":      {imported("pgrep -f app || exit 1"), ""},
+		"errexit in shebang":  {commandCheck("", "/opt/strict.sh"), ""},
+		"binary":              {commandCheck("", "/opt/binary"), ""},
 		"hook for keepalived": {hook("systemctl reload keepalived"),
 			"hooks.active: the command controls or tests keepalived"},
 		"hook that succeeds": {hook("systemctl start srv.mount || true"), ""},
 	} {
-		wantProblem(t, name, Review(root, tt.doc, PackagedSandbox()), tt.want)
+		wantProblem(t, name, Review(root, tt.doc), tt.want)
 	}
 	twice := commandCheck("", "/opt/stop.sh")
 	twice.Checks = append(twice.Checks, twice.Checks[0])
-	wantProblem(t, "shared script", Review(root, twice, PackagedSandbox()), "stopping keepalived")
-	wantProblem(t, "no sandbox", Review(root, commandCheck("", "/root/check.sh"), Sandbox{}), "")
+	wantProblem(t, "shared script", Review(root, twice), "stopping keepalived")
 }
 
 func TestLoadSandbox(t *testing.T) {
 	unit := &fstest.MapFile{Data: must.Get(os.ReadFile("../../../deploy/systemd/quorate.service"))(t)}
 	root := fstest.MapFS{"usr/lib/systemd/system/quorate.service": unit}
-	check := func(name string, want Sandbox) {
+	check := func(name string, want sandbox) {
 		t.Helper()
-		if got := LoadSandbox(root); !reflect.DeepEqual(got, want) {
-			t.Errorf("%s: LoadSandbox() = %+v, want %+v", name, got, want)
+		if got := loadUnit(root, daemonUnit).sandbox(); !reflect.DeepEqual(got, want) {
+			t.Errorf("%s: sandbox() = %+v, want %+v", name, got, want)
 		}
 	}
-	check("systemd is not running", Sandbox{})
+	check("systemd is not running", sandbox{})
 	root["run/systemd/system/other.service"] = &fstest.MapFile{}
-	check("packaged unit", PackagedSandbox())
+	check("packaged unit", sandbox{})
+	dropIn := must.Get(os.ReadFile("../../../deploy/systemd/00-sandbox.conf"))(t)
+	root["etc/systemd/system/quorate.service.d/00-sandbox.conf"] = &fstest.MapFile{Data: dropIn}
+	check("shipped drop-in", sandbox{protectHome: true, privateTmp: true, noDACOverride: true})
 
 	root["usr/lib/systemd/system/quorate.service.d/override.conf"] = &fstest.MapFile{Data: []byte("PrivateTmp=no\n")}
 	root["etc/systemd/system/quorate.service.d/override.conf"] = &fstest.MapFile{Data: []byte(
 		"[Service]\r\nProtectHome = read-only\r\nCapabilityBoundingSet=CAP_DAC_OVERRIDE\n" +
-			"BindReadOnlyPaths=-/srv/a:/tmp/a\nReadWritePaths=/etc/a/\n")}
-	want := PackagedSandbox()
-	want.ProtectHome = false
-	want.NoDACOverride = false
-	want.Visible = []string{"/tmp/a"}
-	want.Writable = append(want.Writable, "/etc/a")
-	check("drop-in", want)
-	wantProblem(t, "bind mount", Review(root, commandCheck("", "/tmp/a/check"), want), "")
+			"BindReadOnlyPaths=-/srv/a:/tmp/a\n")}
+	check("relaxed drop-in", sandbox{privateTmp: true, visible: []string{"/tmp/a"}})
 
 	delete(root, "usr/lib/systemd/system/quorate.service")
-	check("unit is not installed", Sandbox{})
+	check("unit is not installed", sandbox{})
 }
 
 func TestReviewAccess(t *testing.T) {
@@ -158,16 +135,20 @@ func TestReviewAccess(t *testing.T) {
 	program := filepath.Join(dir, "check")
 	link := filepath.Join(dir, "link")
 	must.Do(t, os.WriteFile(program, nil, 0o700))
-	noOverride := Sandbox{NoDACOverride: true}
-	wantProblem(t, "another user", reviewAccess(commandCheck("nobody", program), Sandbox{}),
+	noOverride := sandbox{noDACOverride: true}
+	wantProblem(t, "another user", reviewAccess(commandCheck("nobody", program), sandbox{}),
 		"user nobody cannot run "+program)
 	must.Do(t, os.Chown(program, 4711, 4711))
-	wantProblem(t, "root with CAP_DAC_OVERRIDE", reviewAccess(commandCheck("", program), Sandbox{}), "")
+	wantProblem(t, "root with CAP_DAC_OVERRIDE", reviewAccess(commandCheck("", program), sandbox{}), "")
 	wantProblem(t, "root without CAP_DAC_OVERRIDE", reviewAccess(commandCheck("", program), noOverride),
 		"permissions of "+program+", which apply to root too")
 
 	must.Do(t, os.Symlink("/root", link))
-	sandbox := Sandbox{ProtectHome: true, Visible: []string{dir}}
-	wantProblem(t, "symbolic link", reviewAccess(commandCheck("", link), sandbox),
+	noHome := sandbox{protectHome: true, visible: []string{dir}}
+	wantProblem(t, "symbolic link", reviewAccess(commandCheck("", link), noHome),
 		"the symbolic link "+link+" uses /root")
+	wantProblem(t, "hidden program", reviewAccess(commandCheck("", "/root"), noHome), "ProtectHome=no")
+	wantProblem(t, "private /tmp", reviewAccess(commandCheck("", "/tmp"), sandbox{privateTmp: true}), "PrivateTmp=no")
+	wantProblem(t, "bind mount",
+		reviewAccess(commandCheck("", program), sandbox{privateTmp: true, visible: []string{dir}}), "")
 }

@@ -139,10 +139,3 @@ func readText(root fs.FS, name string) string {
 	}
 	return string(b)
 }
-
-// commandPattern returns a pattern that matches where a shell runs one of the programs, which are
-// separated by |. Its first group is the program's name.
-func commandPattern(programs string) *regexp.Regexp {
-	return regexp.MustCompile(`(?:^|[;&|(` + "`" + `!]|\b(?:then|else|do|if|sudo|exec)\s)\s*(?:/\S*/)?(` + programs +
-		`)\s`)
-}

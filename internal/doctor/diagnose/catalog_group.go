@@ -32,8 +32,7 @@ var groupCatalog = map[finding.ID]catalogEntry{
 		topic:  "hooks.md#permissions-of-scripts",
 	},
 	finding.Script: {
-		cause: "A health check or hook appears to need something that the daemon's systemd sandbox denies, or " +
-			"depends on keepalived, or a health check can never fail.",
+		cause:  "A health check or hook depends on keepalived or has no #! line, or a health check can never fail.",
 		impact: "the command may behave differently under the daemon than in a shell",
 		advice: "change the command or the systemd unit; `quorate check` on that node says how",
 		topic:  "hooks.md#permissions-of-scripts",

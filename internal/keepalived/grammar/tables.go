@@ -4,7 +4,7 @@ package grammar
 const (
 	lvsText  = "quorate has no load balancer; keep running keepalived with -C (checkers only), or use another load balancer"
 	mailText = "quorate sends no email; alert on its metrics and events, or use the email hook in " +
-		"docs/hooks.md#email-notifications (mail and sendmail do not work in the daemon's systemd sandbox)"
+		"docs/hooks.md#email-notifications"
 	bfdText = "quorate does not support BFD; use an icmp health check of the neighbor, or a command check that " +
 		"queries a BFD daemon"
 	lateText     = "not supported: a router that was delayed learns the current state only from the next advert"

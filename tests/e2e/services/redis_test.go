@@ -68,11 +68,11 @@ func (h *host) restartRedisEmpty(t *testing.T) {
 }
 
 // startSandboxedQuorate starts the daemon with the capabilities and the view of the file system that
-// the systemd unit gives it. Its hooks and health checks inherit both.
+// the optional systemd sandbox gives it. Its hooks and health checks inherit both.
 func (h *host) startSandboxedQuorate(t *testing.T) {
 	t.Helper()
-	unit := must.Get(os.ReadFile("../../../deploy/systemd/quorate.service"))(t)
-	capabilities := regexp.MustCompile(`(?m)^CapabilityBoundingSet=(.*)`).FindSubmatch(unit)[1]
+	unit := must.Get(os.ReadFile("../../../deploy/systemd/00-sandbox.conf"))(t)
+	capabilities := regexp.MustCompile(`(?m)^CapabilityBoundingSet=(.+)`).FindSubmatch(unit)[1]
 	boundingSet := strings.NewReplacer("CAP_", ",+", " ", "").Replace(string(capabilities))
 	h.writeFile(t, "/run/sandbox", fmt.Sprintf(`set -e
 for d in /usr /etc; do mount -o bind,ro $d $d; done
