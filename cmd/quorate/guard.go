@@ -37,18 +37,21 @@ the command exits; "quorate release" removes it.`,
 			}
 			// If the file is invalid, cfg is nil. The daemon reports the error when it starts.
 			cfg, _ := config.Load(file)
-			// An error means that systemd is not listening.
-			ready := func() { _, _ = daemon.SdNotify(false, daemon.SdNotifyReady) }
 			// Report readiness to systemd even on failure, so that dependent units do not wait.
-			defer ready()
+			defer notifyReady()
 			blocklist, err := guard.Load(file, cfg)
 			if err != nil {
 				return err
 			}
-			return guard.EnforceUntilDaemonStarts(ctx, blocklist, ready)
+			return guard.EnforceUntilDaemonStarts(ctx, blocklist, notifyReady)
 		},
 	}
 	c.Flags().StringVar(&file, "config", file, "configuration file")
 	c.Flags().Var(durationFlag(&duration, 0), "for", "exit after this time; 0 waits until the daemon starts")
 	return c
+}
+
+// notifyReady tells systemd that the service has started.
+func notifyReady() {
+	_, _ = daemon.SdNotify(false, daemon.SdNotifyReady) // an error means that no service manager is listening
 }
