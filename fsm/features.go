@@ -43,7 +43,7 @@ func (s *State) checkFeatureLevels(d Document) error {
 		}
 		if user := f.firstUser(d); user != "" && f.firstUser(s.Document) == "" {
 			return fmt.Errorf("%w: %s %s, which requires cluster format version %d, but the cluster is at "+
-				"version %d: upgrade every node first", ErrBadDocument, user, f.usage, f.gate.Level(), s.Level)
+				"version %d: %w", ErrBadDocument, user, f.usage, f.gate.Level(), s.Level, feature.ErrLevelTooLow)
 		}
 	}
 	return nil

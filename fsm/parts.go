@@ -87,9 +87,8 @@ func (s *State) checkParts(d Document) error {
 		switch {
 		case part == "":
 		case !feature.ConfigParts.In(s.Level):
-			return fmt.Errorf("%w: part %q: parts require cluster format version %d, but the cluster is at version %d: "+
-				"upgrade every node first",
-				ErrBadDocument, part, feature.ConfigParts.Level(), s.Level)
+			return fmt.Errorf("%w: part %q: parts require cluster format version %d, but the cluster is at version %d: %w",
+				ErrBadDocument, part, feature.ConfigParts.Level(), s.Level, feature.ErrLevelTooLow)
 		case len(part) > MaxGroupName || strings.ContainsFunc(part, unicode.IsControl):
 			return fmt.Errorf("%w: part %q: the name must be at most %d bytes long and contain no control characters",
 				ErrBadDocument, part, MaxGroupName)

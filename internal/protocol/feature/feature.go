@@ -6,6 +6,11 @@
 // fsm.Level explains how the nodes agree on a level. The value of a released gate never changes.
 package feature
 
+import "errors"
+
+// ErrLevelTooLow is wrapped by the error for a request that needs a feature above the cluster's level.
+var ErrLevelTooLow = errors.New("upgrade every node first")
+
 // A Gate is the level that introduced a feature.
 type Gate uint8
 

@@ -6,6 +6,7 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/protocol/feature"
 	"github.com/quorate/quorate/internal/util/slicesx"
 	"github.com/quorate/quorate/internal/votes"
 )
@@ -18,7 +19,7 @@ func (c *Controller) SetVotePriority(node string, p fsm.VotePriority) (none fsm.
 	}
 	if gate := votes.RequiredFeature(p); !gate.In(c.shared.State.Level) {
 		return none, fmt.Errorf("this vote priority requires cluster format version %d, and the cluster is at "+
-			"version %d: upgrade every node first", gate.Level(), c.shared.State.Level)
+			"version %d: %w", gate.Level(), c.shared.State.Level, feature.ErrLevelTooLow)
 	}
 	if n.Role == fsm.Witness && p != fsm.VoteNormal {
 		return none, fmt.Errorf("node %s is a witness, which keeps its vote until it is removed", node)
