@@ -23,6 +23,7 @@ type checksAndHooks struct {
 	hooks    *hooks.Runner
 	fifo     *hooks.Notifier
 	record   *hooks.RecordFile
+	system   *systemState
 	revision uint64 // the configuration revision last applied; used only by the caller of onConfig
 }
 
@@ -31,7 +32,9 @@ type checksAndHooks struct {
 func newChecksAndHooks(
 	c *config.Config, substitute func() netip.Addr, post func(core.Event), log *slog.Logger,
 ) *checksAndHooks {
+	system := &systemState{}
 	return &checksAndHooks{
+		system: system,
 		checks: health.New(health.Options{
 			Node:       c.Node,
 			Address:    c.Address.Addr(),
@@ -40,10 +43,11 @@ func newChecksAndHooks(
 			Report:     func(r core.CheckResult) { post(r) },
 		}),
 		hooks: hooks.New(hooks.Options{
-			Cluster: c.Cluster,
-			Node:    c.Node,
-			Report:  func(result core.HookFinished) { post(result) },
-			Log:     log,
+			Cluster:        c.Cluster,
+			Node:           c.Node,
+			Report:         func(result core.HookFinished) { post(result) },
+			IsHostStopping: system.isStopping,
+			Log:            log,
 		}),
 		fifo:   hooks.NewNotifier(c.FIFO, hookPriorityFunc(c), log),
 		record: hooks.NewRecordFile(serviceRecordPath(c), log),

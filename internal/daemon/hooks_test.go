@@ -2,18 +2,15 @@ package daemon
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/config"
-	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 func TestHookPriority(t *testing.T) {
@@ -85,28 +82,4 @@ func TestChecksAndHooks(t *testing.T) {
 	if err := <-checked; err != nil {
 		t.Errorf("the health checker's Run after cancellation = %v, want nil", err)
 	}
-}
-
-// TestStopTimeoutIsExtended checks that systemd never stops waiting for a hook, and that it gets no
-// more extensions once the hooks have finished.
-func TestStopTimeoutIsExtended(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const hookTime = 10 * time.Minute
-		start := time.Now()
-		killAt := start.Add(15 * time.Second) // TimeoutStopSec
-		ctx, cancel := context.WithTimeout(t.Context(), 2*hookTime)
-		defer cancel()
-		isBusy := func() bool { return time.Since(start) < hookTime }
-		extendStopTimeoutWhile(ctx, isBusy, func(state string) {
-			var micros int64
-			must.Get(fmt.Sscanf(state, "EXTEND_TIMEOUT_USEC=%d", &micros))(t)
-			if time.Now().Before(killAt) {
-				killAt = time.Now().Add(time.Duration(micros) * time.Microsecond)
-			}
-		})
-		if got := killAt.Sub(start); got < hookTime+5*time.Second || got > hookTime+stopExtension {
-			t.Errorf("systemd kills the daemon after %v, want 5s to %v after the hook ends at %v",
-				got, stopExtension, hookTime)
-		}
-	})
 }

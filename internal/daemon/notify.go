@@ -1,7 +1,6 @@
 package daemon
 
 import (
-	"context"
 	"fmt"
 	"log/slog"
 	"sync"
@@ -12,7 +11,6 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/clock"
-	"github.com/quorate/quorate/internal/util/syncx"
 )
 
 // serviceManager sends notifications to systemd, if the daemon runs under it.
@@ -59,23 +57,6 @@ func stoppingMessage(doc fsm.Document) string {
 		return "STOPPING=1"
 	}
 	return fmt.Sprintf("STOPPING=1\nEXTEND_TIMEOUT_USEC=%d", (maxKeep + time.Minute).Microseconds())
-}
-
-// While a hook runs during the shutdown, the daemon asks systemd every stopExtensionInterval for
-// stopExtension more time. The hook's own timeout limits the wait, instead of TimeoutStopSec.
-const (
-	stopExtensionInterval = 2 * time.Second
-	stopExtension         = 15 * time.Second
-)
-
-// extendStopTimeoutWhile extends the stop timeout through send whenever isBusy reports true. It
-// returns when ctx is done.
-func extendStopTimeoutWhile(ctx context.Context, isBusy func() bool, send func(state string)) {
-	for syncx.Sleep(ctx, stopExtensionInterval) {
-		if isBusy() {
-			send(fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d", stopExtension.Microseconds()))
-		}
-	}
 }
 
 // enqueue queues a message and returns immediately. It drops a watchdog keepalive while earlier

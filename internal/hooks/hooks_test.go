@@ -1,6 +1,7 @@
 package hooks
 
 import (
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/netip"
@@ -129,8 +130,8 @@ func TestSlowHookDelaysOnlyItsGroup(t *testing.T) {
 	r.Start(activeHook("web", rec.echo("after")))
 	r.Start(activeHook("db", rec.echo("other")))
 	rec.await(t, 2)
-	if !r.IsBusy() {
-		t.Error("IsBusy() while web's hook is blocked = false, want true")
+	if got := r.Unfinished(); got.Essential == 0 {
+		t.Errorf("Unfinished() while web's hook is blocked = %+v, want essential programs", got)
 	}
 	must.Do(t, os.WriteFile(filepath.Join(rec.dir, "out.go"), nil, 0o600))
 	want := []string{"begun", "other db backup-active", "after web backup-active"}
@@ -219,8 +220,9 @@ func TestManyGroups(t *testing.T) {
 	for range groups {
 		rec.result(t)
 	}
-	if got := len(rec.lines()); got != groups || r.IsBusy() {
-		t.Errorf("after all results, %d hooks have run and IsBusy() = %t; want %d and false", got, r.IsBusy(), groups)
+	if got := len(rec.lines()); got != groups || r.Unfinished() != (Unfinished{}) {
+		t.Errorf("after all results, %d hooks have run and Unfinished() = %+v; want %d and none",
+			got, r.Unfinished(), groups)
 	}
 }
 
@@ -242,5 +244,48 @@ func TestNotificationsDelayNoHook(t *testing.T) {
 	}
 	if err := os.WriteFile(release, nil, 0o600); err != nil {
 		t.Fatal(err)
+	}
+}
+
+func TestExcusedFailures(t *testing.T) {
+	for _, tt := range []struct{ expendable, hostStopping, want bool }{
+		{expendable: true, hostStopping: true, want: true},
+		{expendable: true},
+		{hostStopping: true},
+	} {
+		r, rec := newRunner(t)
+		r.opt.IsHostStopping = func() bool { return tt.hostStopping }
+		h := activeHook("web", rec.argv("exit 1"))
+		h.IsExpendable = tt.expendable
+		r.Start(h)
+		if got := rec.result(t); got.Excused != tt.want || !strings.Contains(rec.String(), "hook failed") {
+			t.Errorf("%+v: result = %+v, want a logged failure with Excused = %t; log:\n%s", tt, got, tt.want, rec.String())
+		}
+	}
+}
+
+func TestCutShortExpendable(t *testing.T) {
+	r, rec := newRunner(t)
+	r.opt.IsHostStopping = func() bool { return true }
+	const blocked = `echo started >>$OUT; until [ -e $OUT.go ]; do sleep 0.01; done`
+	expendable := activeHook("web", rec.argv(blocked))
+	expendable.IsExpendable = true
+	r.Start(expendable)
+	r.Start(expendable) // waits for the first
+	r.Start(activeHook("db", rec.argv(blocked)))
+	rec.await(t, 2)
+
+	r.CutShortExpendable()
+	for range 2 {
+		if got := rec.result(t); got.Group != "web" || !got.Excused || !errors.Is(got.Err, errCutShort) {
+			t.Errorf("result after CutShortExpendable() = %+v, want an excused failure of web's hook", got)
+		}
+	}
+	if got, want := r.Unfinished(), (Unfinished{Essential: 1}); got != want {
+		t.Errorf("Unfinished() after CutShortExpendable() = %+v, want %+v", got, want)
+	}
+	must.Do(t, os.WriteFile(rec.dir+"/out.go", nil, 0o600))
+	if got := rec.result(t); got.Err != nil {
+		t.Errorf("result of the essential hook = %+v, want success", got)
 	}
 }

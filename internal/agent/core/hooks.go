@@ -34,6 +34,10 @@ func AreNotifications(own, clusterWide fsm.Hooks) bool {
 	return len(own.BeforeActive) > 0 && len(own.Backup) > 0 && len(clusterWide.BeforeActive) == 0
 }
 
+// AreImported reports whether hooks have the settings that `quorate import` gives to the notify scripts
+// of keepalived. The configuration has no other record of their origin.
+func AreImported(h fsm.Hooks) bool { return h.Rerun == fsm.RerunNever && h.Timeout == time.Hour }
+
 // A HookInput describes to a hook program why it runs.
 type HookInput struct {
 	Hook Hook
@@ -86,6 +90,9 @@ type (
 		Timeout time.Duration
 		// IsNotification is true if the program has no effect on the service. See AreNotifications.
 		IsNotification bool
+		// IsExpendable is true if the program must not hold up a shutdown of the host: it is imported
+		// from keepalived, which does not wait for its scripts, and no move waits for it.
+		IsExpendable bool
 		HookInput
 	}
 	// HookFinished is the event that reports the result of RunHook. Err contains neither the
@@ -96,6 +103,8 @@ type (
 		Gen      uint64
 		Err      error
 		TimedOut bool
+		// Excused is true if an expendable program has failed while the host was shutting down.
+		Excused bool
 	}
 	// SetOwnerChecks is the effect that starts or stops the owner-only health checks of a group.
 	SetOwnerChecks struct {

@@ -154,6 +154,7 @@ func (m *Machine) runProgram(source int) {
 		Timeout:        h.Timeout,
 		HookInput:      s.input,
 		IsNotification: m.isNotifier,
+		IsExpendable:   core.AreImported(h) && !m.Has(core.HookBeforeActive),
 	})
 }
 
@@ -176,6 +177,10 @@ func (m *Machine) OnFinished(ev core.HookFinished) {
 		m.failures[s.source] = Failure{}
 		m.needsStop[s.source] = hook.IsStart()
 		m.started[s.source] = hook.IsStart()
+	case hook.IsStop() && ev.Excused: // the service stops with the host
+		m.failures[s.source] = Failure{}
+		m.needsStop[s.source] = false
+		m.harmlessErr = ev.Err.Error()
 	case hook.IsStop() && !m.needsStop[s.source]: // as with pkill on a standby
 		m.harmlessErr = ev.Err.Error()
 	default:

@@ -1,0 +1,77 @@
+package daemon
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/quorate/quorate/internal/hooks"
+	"github.com/quorate/quorate/tests/testutil/must"
+)
+
+// A fakeRunner runs an expendable hook, and then an essential one.
+type fakeRunner struct {
+	start                 time.Time
+	expendable, essential time.Duration // how long each hook takes
+}
+
+func (r *fakeRunner) Unfinished() (u hooks.Unfinished) {
+	switch elapsed := time.Since(r.start); {
+	case elapsed < r.expendable:
+		u.Expendable = 1
+	case elapsed < r.expendable+r.essential:
+		u.Essential = 1
+	}
+	return u
+}
+
+func (r *fakeRunner) CutShortExpendable() { r.expendable = min(r.expendable, time.Since(r.start)) }
+
+// TestSuperviseStop checks how long the hooks get, that systemd never stops waiting for them, and that
+// systemd gets no more extensions once they have finished.
+func TestSuperviseStop(t *testing.T) {
+	const (
+		timeoutStopSec = 15 * time.Second
+		long           = 10 * time.Minute
+		never          = time.Hour
+	)
+	for name, tt := range map[string]struct {
+		expendable, essential time.Duration
+		hostStopsAfter        time.Duration
+		wantEnd               time.Duration
+	}{
+		"essential hook":                 {essential: long, hostStopsAfter: never, wantEnd: long},
+		"expendable hook":                {expendable: long, hostStopsAfter: never, wantEnd: long},
+		"reboot with an essential hook":  {essential: long, wantEnd: long},
+		"reboot with an expendable hook": {expendable: long, wantEnd: 10 * time.Second},
+		"reboot with a short hook":       {expendable: 9 * time.Second, wantEnd: 9 * time.Second},
+		"reboot with both":               {expendable: long, essential: long, wantEnd: 10*time.Second + long},
+		"reboot during the stop":         {expendable: long, hostStopsAfter: time.Minute, wantEnd: time.Minute},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			r := &fakeRunner{start: time.Now(), expendable: tt.expendable, essential: tt.essential}
+			ctx, cancel := context.WithTimeout(t.Context(), 2*long)
+			defer cancel()
+			isHostStopping := func() bool { return time.Since(r.start) >= tt.hostStopsAfter }
+			killAfter := timeoutStopSec
+			superviseStop(ctx, r, isHostStopping, func(state string) {
+				var micros int64
+				must.Get(fmt.Sscanf(state, "EXTEND_TIMEOUT_USEC=%d", &micros))(t)
+				if elapsed := time.Since(r.start); elapsed < killAfter {
+					killAfter = elapsed + time.Duration(micros)*time.Microsecond
+				}
+			})
+			if got := r.expendable + r.essential; got != tt.wantEnd {
+				t.Errorf("%s: the hooks ended after %v, want %v", name, got, tt.wantEnd)
+			}
+			if margin := killAfter - tt.wantEnd; margin < 5*time.Second || margin > stopExtension {
+				t.Errorf("%s: systemd kills the daemon %v after the hooks, want 5s to %v", name, margin, stopExtension)
+			}
+			if tt.wantEnd < timeoutStopSec && killAfter != timeoutStopSec {
+				t.Errorf("%s: the stop timeout = %v, want no extension", name, killAfter)
+			}
+		})
+	}
+}
