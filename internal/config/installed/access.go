@@ -22,7 +22,7 @@ import (
 type HostReview struct {
 	Unusable   []config.Problem // a program, user or CA file is missing or cannot be used
 	Unverified []config.Problem // this process may not inspect a program that its user may be able to run
-	Suspect    []config.Problem // the results of Review, and scripts without a #! line
+	Suspect    []config.Problem // the results of Review, scripts without a #! line, and hooks that can deadlock
 }
 
 // ReviewOnHost combines Missing with Review for this host's scripts and systemd unit. It also follows
@@ -42,7 +42,7 @@ func ReviewOnHost(doc fsm.Document) HostReview {
 	unusable, inShell := reviewExecutables(root, doc)
 	inaccessible := reviewAccess(doc, loadUnit(root, daemonUnit).sandbox())
 	out.Unusable = slices.Concat(out.Unusable, inaccessible, unusable)
-	out.Suspect = append(out.Suspect, inShell...)
+	out.Suspect = slices.Concat(out.Suspect, inShell, reviewOrdering(root, doc))
 	return out
 }
 

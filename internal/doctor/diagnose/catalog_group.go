@@ -32,7 +32,8 @@ var groupCatalog = map[finding.ID]catalogEntry{
 		topic:  "hooks.md#permissions-of-scripts",
 	},
 	finding.Script: {
-		cause:  "A health check or hook depends on keepalived or has no #! line, or a health check can never fail.",
+		cause: "A health check or hook depends on keepalived or has no #! line, a health check can never fail, " +
+			"or a hook waits for a systemd unit that waits for the daemon.",
 		impact: "the command may behave differently under the daemon than in a shell",
 		advice: "change the command or the systemd unit; `quorate check` on that node says how",
 		topic:  "hooks.md#permissions-of-scripts",

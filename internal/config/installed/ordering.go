@@ -1,0 +1,76 @@
+package installed
+
+import (
+	"fmt"
+	"io/fs"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/config"
+)
+
+// This file warns of a deadlock. If the daemon's unit is ordered after another unit, systemd runs no job
+// for that unit while the daemon is stopping. A stopping daemon waits for its backup and fault hooks, so
+// those must not wait for such a job.
+
+var (
+	// systemctlCall matches a call of systemctl. Its group holds the arguments.
+	systemctlCall = regexp.MustCompile(`\bsystemctl\s([^;&|()<>]*)`)
+	// skipsOrdering matches the options with which systemctl does not wait for other jobs.
+	skipsOrdering = regexp.MustCompile(`--no-block|ignore-dependencies`)
+	// jobVerbs lists the systemctl commands that a backup or fault hook may use to queue a job. It lacks
+	// start, which a script for all states runs only on the owner.
+	jobVerbs = []string{"stop", "reload", "restart", "try-restart", "reload-or-restart", "try-reload-or-restart"}
+)
+
+// reviewOrdering warns about each backup or fault hook that waits for a job of a systemd unit which is
+// ordered before the daemon. It reads the units and the scripts from root.
+func reviewOrdering(root fs.FS, doc fsm.Document) []config.Problem {
+	daemon := loadUnit(root, daemonUnit)
+	if len(daemon) == 0 {
+		return nil
+	}
+	var p problemList
+	seen := map[string]bool{}
+	for _, a := range doc.Actions() {
+		c, ok := a.Does.(fsm.CommandCheck)
+		isStopHook := strings.HasSuffix(a.Path, "hooks.backup") || strings.HasSuffix(a.Path, "hooks.fault")
+		if !ok || !isStopHook {
+			continue
+		}
+		r := reviewer{problems: &p, key: a.Path}
+		for _, s := range loadSources(root, c.Argv, seen) {
+			r.checkOrdering(s, daemon)
+		}
+	}
+	return p
+}
+
+// checkOrdering warns if s waits for a job of a unit that the daemon's unit lists in After=.
+func (r *reviewer) checkOrdering(s source, daemon unit) {
+	after := strings.Fields(strings.Join(daemon.values("After"), " "))
+	for _, l := range s.lines {
+		for _, name := range awaitedUnits(l.text) {
+			isNamed := func(listed string) bool { return listed == name || listed == name+".service" }
+			if i := slices.IndexFunc(after, isNamed); i >= 0 {
+				r.warn(fmt.Sprintf("%s waits for systemctl, but %s has After=%s, so the hook can hang while the daemon stops",
+					s.location(l), daemonUnit, after[i]), fixJobMode)
+			}
+		}
+	}
+}
+
+// awaitedUnits returns the arguments that follow the verb in each call of systemctl that waits for an
+// ordered job.
+func awaitedUnits(line string) (names []string) {
+	for _, call := range systemctlCall.FindAllStringSubmatch(line, -1) {
+		args := strings.FieldsFunc(call[1], func(r rune) bool { return strings.ContainsRune(" \t\"'", r) })
+		verb := slices.IndexFunc(args, func(arg string) bool { return slices.Contains(jobVerbs, arg) })
+		if verb >= 0 && !skipsOrdering.MatchString(call[1]) {
+			names = append(names, args[verb+1:]...)
+		}
+	}
+	return names
+}
