@@ -76,6 +76,18 @@ func (l *Lab) AddHost(name string, n int) (*Host, error) { return l.addHost(name
 // addHost is like AddHost. With virtio, the host's eth0 behaves like the NIC of a virtual machine;
 // see package virtionic.
 func (l *Lab) addHost(name string, n int, virtio bool) (*Host, error) {
+	h, err := l.addNumberedHost(name, n)
+	if err != nil {
+		return nil, err
+	}
+	if err := h.attachToBridge(virtio); err != nil {
+		return nil, fmt.Errorf("make host %s: %w", name, err)
+	}
+	return h, nil
+}
+
+// addNumberedHost creates a detached host, and reserves the addresses of host number n for it.
+func (l *Lab) addNumberedHost(name string, n int) (*Host, error) {
 	if n < 1 || n > MaxHost {
 		return nil, fmt.Errorf("host %s: number %d is outside 1 to %d", name, n, MaxHost)
 	}
@@ -85,9 +97,6 @@ func (l *Lab) addHost(name string, n int, virtio bool) (*Host, error) {
 	}
 	h.IPv4 = netip.AddrFrom4([4]byte{10, 0, 0, byte(n)})
 	h.IPv6 = numberedIPv6(0, n)
-	if err := h.attachToBridge(virtio); err != nil {
-		return nil, fmt.Errorf("make host %s: %w", name, err)
-	}
 	return h, nil
 }
 
@@ -115,12 +124,27 @@ func numberedIPv6(group uint16, n int) netip.Addr {
 	return netip.MustParseAddr(fmt.Sprintf("2001:db8::%x:%d", group, n))
 }
 
-func (h *Host) attachToBridge(virtio bool) error {
-	var thread int
-	err := h.ns.do(func() error {
+// prepareNamespace configures the host's network namespace, and returns the ID of a thread inside it.
+func (h *Host) prepareNamespace() (thread int, err error) {
+	err = h.ns.do(func() error {
 		thread = unix.Gettid()
 		return disableDADAndRA()
 	})
+	return thread, err
+}
+
+// addVeth creates the host's switch port, and its eth0 in the namespace of thread. A nil mac selects a
+// random address. addVeth must run in the bridge's namespace.
+func (h *Host) addVeth(thread int, mac net.HardwareAddr) error {
+	cable := netlink.NewVeth(netlink.LinkAttrs{Name: h.port, Flags: net.FlagUp, TxQLen: -1})
+	cable.PeerName = "eth0"
+	cable.PeerHardwareAddr = mac
+	cable.PeerNamespace = netlink.NsPid(thread)
+	return errors.Join(netlink.LinkAdd(cable), netlink.LinkSetMaster(cable, namedLink("br0")))
+}
+
+func (h *Host) attachToBridge(virtio bool) error {
+	thread, err := h.prepareNamespace()
 	if err != nil {
 		return err
 	}
@@ -136,10 +160,7 @@ func (h *Host) attachToBridge(virtio bool) error {
 			return errors.Join(netlink.LinkSetMaster(namedLink(h.port), namedLink("br0")),
 				netlink.LinkSetUp(namedLink(h.port)))
 		}
-		cable := netlink.NewVeth(netlink.LinkAttrs{Name: h.port, Flags: net.FlagUp, TxQLen: -1})
-		cable.PeerName = "eth0"
-		cable.PeerNamespace = netlink.NsPid(thread)
-		return errors.Join(netlink.LinkAdd(cable), netlink.LinkSetMaster(cable, namedLink("br0")))
+		return h.addVeth(thread, nil)
 	})
 	if err != nil {
 		return err

@@ -7,16 +7,12 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"time"
 
 	"golang.org/x/sys/unix"
 )
 
 // ErrNoMemoryCgroups indicates that memory cgroups cannot be created on this machine.
 var ErrNoMemoryCgroups = errors.New("this machine cannot create memory cgroups")
-
-// A cgroup is a control group of any controller.
-type cgroup struct{ dir string }
 
 // A MemoryCgroup is a control group with a memory limit. It uses cgroup v1 or v2, whichever the
 // machine has. The kernel kills processes in the cgroup if they exceed the limit.
@@ -52,27 +48,6 @@ func (l *Lab) NewMemoryCgroup(name string) (*MemoryCgroup, error) {
 		return nil, fmt.Errorf("%w: %w", ErrNoMemoryCgroups, err)
 	}
 	return g, nil
-}
-
-// remove deletes the cgroup. It retries, because the kernel can take a moment to notice that the
-// last process has exited.
-func (g *cgroup) remove() error {
-	deadline := Now().Add(5 * time.Second)
-	for {
-		err := unix.Rmdir(g.dir)
-		if err == nil || errors.Is(err, unix.ENOENT) {
-			return nil
-		}
-		if Now() > deadline {
-			return fmt.Errorf("remove cgroup %s: %w", g.dir, err)
-		}
-		time.Sleep(20 * time.Millisecond)
-	}
-}
-
-// wrap returns a command line that joins the cgroup and then executes args.
-func (g *cgroup) wrap(args []string) []string {
-	return append([]string{"sh", "-c", `echo $$ > "$0" && exec "$@"`, filepath.Join(g.dir, "cgroup.procs")}, args...)
 }
 
 // LimitHeadroom sets the cgroup's limit to its current usage plus the given number of bytes.

@@ -77,6 +77,14 @@ func (n *netns) close() error {
 	return removeNetns(n.name)
 }
 
+// recreate replaces the namespace with an empty one of the same name.
+func (n *netns) recreate() error {
+	if err := errors.Join(removeNetns(n.name), run("ip", "netns", "add", n.name)); err != nil {
+		return err
+	}
+	return n.do(func() error { return enterNetns(n.name) })
+}
+
 // removeNetns is equivalent to `ip netns del`, without starting a process. It succeeds if the
 // namespace was already removed.
 func removeNetns(name string) error {
@@ -90,8 +98,8 @@ func removeNetns(name string) error {
 
 // CleanUpStale removes the resources of earlier test runs that were killed. For each lab namespace
 // whose creator has exited, it kills the processes inside and removes the namespace. It also
-// removes the disks and FRR directories of those runs, and touches nothing else. It returns the
-// names of the removed namespaces.
+// removes the disks, cgroups and FRR directories of those runs, and touches nothing else. It
+// returns the names of the removed namespaces.
 func CleanUpStale() ([]string, error) {
 	entries, err := os.ReadDir(netnsDir)
 	if errors.Is(err, os.ErrNotExist) {
@@ -116,6 +124,7 @@ func CleanUpStale() ([]string, error) {
 		}
 		removed = append(removed, e.Name())
 	}
+	errs = append(errs, cleanUpStaleCgroups())
 	return removed, errors.Join(errs...)
 }
 

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -36,7 +37,7 @@ while sleep 1d; do :; done`
 // files, processes and a separate host name.
 type System struct {
 	*Host
-	initPID string // PID of the init process, as seen from outside
+	enter []string // the command that runs its arguments inside the system
 }
 
 // Boot gives the host its own files, processes and host name. Closing the lab discards them.
@@ -54,29 +55,38 @@ func (h *Host) Boot(ctx context.Context) (*System, error) {
 	if err != nil {
 		return nil, err
 	}
-	for deadline := Now().Add(eventually.Slack); ; {
-		if _, err := os.Stat(up); err == nil {
-			break
-		}
-		if !p.Running() || Now() > deadline {
-			log, _ := os.ReadFile(p.Log)
-			return nil, fmt.Errorf("boot %s: the boot script exited or timed out: %s", h.Name, log)
-		}
-		if err := Sleep(ctx, 10*time.Millisecond); err != nil {
-			return nil, err
-		}
+	isUp := func() bool {
+		_, err := os.Stat(up)
+		return err == nil
+	}
+	if err := h.awaitBoot(ctx, p, isUp); err != nil {
+		return nil, err
 	}
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/children", p.Pid()))
 	if err != nil {
 		return nil, fmt.Errorf("boot %s: %w", h.Name, err)
 	}
-	return &System{h, strings.TrimSpace(string(b))}, nil
+	initPID := strings.TrimSpace(string(b))
+	return &System{h, []string{"nsenter", "--target", initPID, "--mount", "--uts", "--pid", "--net"}}, nil
+}
+
+// awaitBoot waits until isUp reports true. p is the process that boots the host.
+func (h *Host) awaitBoot(ctx context.Context, p *Process, isUp func() bool) error {
+	for deadline := Now().Add(eventually.Slack); !isUp(); {
+		if !p.Running() || Now() > deadline {
+			log, _ := os.ReadFile(p.Log)
+			return fmt.Errorf("boot %s: the boot script exited or timed out: %s", h.Name, log)
+		}
+		if err := Sleep(ctx, 10*time.Millisecond); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // Command returns a command that runs the given program and arguments inside the system.
 func (s *System) Command(args ...string) *exec.Cmd {
-	cmd := exec.Command("nsenter",
-		append([]string{"--target", s.initPID, "--mount", "--uts", "--pid", "--net"}, args...)...)
+	cmd := exec.Command(s.enter[0], slices.Concat(s.enter[1:], args)...)
 	cmd.Env = append(os.Environ(), "PATH=/usr/sbin:/usr/bin:/sbin:/bin", "TERM=xterm")
 	return cmd
 }

@@ -135,7 +135,7 @@ var (
 		packages: []string{"lint"},
 	}
 	// prebuildStep fills Go's build cache with the programs that the end-to-end tests build, so
-	// that the compiler does not compete with their daemons.
+	// that the compiler does not compete with their daemons. It also builds the image of their hosts.
 	prebuildStep = step{
 		name:     "prebuild",
 		niced:    true,
