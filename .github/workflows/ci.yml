@@ -73,7 +73,7 @@ jobs:
     steps:
       - uses: actions/checkout@v6
         with:
-          # The upgrade tests build earlier releases, and are skipped in a shallow clone.
+          # The upgrade tests build earlier releases, which a shallow clone lacks.
           fetch-depth: 0
           persist-credentials: false
       - name: Read the Go version from go.mod

@@ -423,3 +423,16 @@ func (s *sentFrames) checkSilent(t *testing.T, host string) {
 		t.Errorf("%s sent the frame %x, want only ARP, ICMPv6 and multicast membership reports", host, f)
 	}
 }
+
+// awaitOwner waits until only want has served a VIP for a while.
+func awaitOwner(t *testing.T, w *wire, vip netip.Prefix, want *lab.Host) {
+	t.Helper()
+	began := lab.Now()
+	until(t, "only "+want.Name+" serves "+vip.String(), 15*time.Second, func() bool {
+		probes := w.probesBetween(vip.Addr(), lab.Now().Add(-settleTime), lab.Now())
+		return len(probes) > 0 && !slices.ContainsFunc(probes, func(p probe) bool {
+			return !slices.Equal(p.by, []string{want.Name})
+		})
+	})
+	t.Logf("only %s serves %s after %v", want.Name, vip, lab.Now().Sub(began).Round(time.Millisecond))
+}

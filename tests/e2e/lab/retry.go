@@ -16,7 +16,7 @@ func (l *Lab) RetryTransient(ctx context.Context, op func() error) error {
 	deadline := Now().Add(eventually.Slack)
 	for attempt := 1; ; attempt++ {
 		err := op()
-		if err == nil || !isTransient(err.Error()) || Now() > deadline {
+		if err == nil || !IsTransient(err.Error()) || Now() > deadline {
 			return err
 		}
 		if attempt == 1 {
@@ -54,7 +54,8 @@ var transientErrors = []string{
 	"the Raft leader is busy",
 }
 
-func isTransient(msg string) bool {
+// IsTransient reports whether the output of a failed command names an error that a busy machine can cause.
+func IsTransient(msg string) bool {
 	return slices.ContainsFunc(transientErrors, func(e string) bool { return strings.Contains(msg, e) })
 }
 

@@ -15,26 +15,79 @@ import (
 // A host is a fresh machine on which the tests follow the documentation.
 type host struct {
 	*lab.System
-	dir string // the working directory of commands
+	systemd *lab.SystemdHost // nil on a host without systemd
+	dir     string           // the working directory of commands, which holds the package
 }
 
 // shrinkPackageDatabase reduces the host's private dpkg database to the package's one dependency.
 // Otherwise every run of dpkg takes seconds to read the file lists of the whole machine.
 const shrinkPackageDatabase = `cd /var/lib/dpkg && dpkg-query -s passwd >status.new && mv status.new status && : >triggers/File`
 
-func newHost(t *testing.T, l *lab.Lab, n int, dir string) *host {
+// newSystemdHosts boots the hosts n1 to nN, and copies the package to them.
+func newSystemdHosts(t *testing.T, l *lab.Lab, n int) (hosts []*host) {
+	t.Helper()
+	for _, booted := range l.BootSystemdHosts(t, n) {
+		h := &host{System: &booted.System, systemd: booted, dir: "/root"}
+		h.copyPackage(t, currentDist(), h.dir)
+		t.Cleanup(func() {
+			if t.Failed() {
+				journal, _ := h.run("journalctl -o short-precise -n 60 -u 'quorate*' -u keepalived -u haproxy")
+				t.Logf("journal of %s:\n%s", h.Name, journal)
+			}
+		})
+		hosts = append(hosts, h)
+	}
+	return hosts
+}
+
+// newPlainHosts is like newSystemdHosts, for hosts without an init system.
+func newPlainHosts(t *testing.T, l *lab.Lab, n int) (hosts []*host) {
+	t.Helper()
+	for i := range n {
+		hosts = append(hosts, newPlainHost(t, l, i+1))
+	}
+	return hosts
+}
+
+func newPlainHost(t *testing.T, l *lab.Lab, n int) *host {
 	t.Helper()
 	h := must.Get(l.AddHost(fmt.Sprintf("n%d", n), n))(t)
 	s := must.Get(h.Boot(t.Context()))(t)
 	must.Get(s.Run(shrinkPackageDatabase))(t)
 	// Container images have a policy that forbids packages to restart services. Servers have none.
 	must.Get(s.Run("rm -f /usr/sbin/policy-rc.d"))(t)
-	return &host{s, dir}
+	return &host{System: s, dir: currentDist()}
 }
 
 // run runs a shell command line on the host, and returns its output.
 func (h *host) run(line string) (string, error) {
 	return h.enter("sh", "-c", "cd "+h.dir+" && "+line)
+}
+
+// mustRun is like run, but logs the output and fails the test on an error.
+func (h *host) mustRun(t *testing.T, line string) string {
+	t.Helper()
+	return runAndLog(t, h, line, h.run)
+}
+
+// crash kills the program of a unit unless it has crashed already, and keeps systemd from restarting it.
+func (h *host) crash(t *testing.T, unit string) {
+	t.Helper()
+	dropIn := "/run/systemd/system/" + unit + ".service.d/crash.conf"
+	h.writeFile(t, dropIn, "[Service]\nRestart=no\n")
+	h.mustRun(t, "systemctl daemon-reload")
+	h.mustRun(t, "systemctl is-failed "+unit+" || systemctl kill --kill-whom=main --signal=KILL "+unit)
+	h.await(t, "systemctl is-failed "+unit)
+	h.mustRun(t, "rm "+dropIn+" && systemctl daemon-reload")
+}
+
+// await repeats a command until it succeeds.
+func (h *host) await(t *testing.T, line string) {
+	t.Helper()
+	until(t, "`"+line+"` succeeds on "+h.Name, func() error {
+		_, err := h.Run(line)
+		return err
+	})
 }
 
 // runInteractive runs a shell command line on a terminal, and types keys into it.

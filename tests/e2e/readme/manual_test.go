@@ -2,7 +2,6 @@ package readme
 
 import (
 	"fmt"
-	"os/exec"
 	"regexp"
 	"testing"
 
@@ -36,11 +35,10 @@ func hasGroups(n int) func(nodestatus.Status) bool {
 // TestTutorialAndOperations follows the tutorial, and then the routine procedures on the resulting
 // cluster.
 func TestTutorialAndOperations(t *testing.T) {
-	if _, err := exec.LookPath("haproxy"); err != nil {
-		t.Skip("haproxy is not installed")
-	}
 	s := newSite(t, 3)
 	followTutorial(t, s)
+	s.run(t, "all", "systemctl enable haproxy") // as its package does, but not the image
+	s.rebootOwner(t, s.startClient(t))
 	followMaintenance(t, s)
 
 	s.follow(t, "disaster-recovery.md", "Back up the cluster configuration")
@@ -50,11 +48,6 @@ func TestTutorialAndOperations(t *testing.T) {
 	s.waitStatus(t, "the restore removes the second group", hasGroups(1))
 
 	s.follow(t, "security.md", "Rotate the cluster key", promise{step: "n1# quorate keys rotate", owners: allHosts})
-	s.followRepeatable(t, "upgrade.md", "Rolling upgrade", func() { s.makeOwner(t, "n1") },
-		promise{step: "n1# dpkg -i quorate_NEW_amd64.deb", owners: notN1},
-		promise{step: "n2# dpkg -i quorate_NEW_amd64.deb", owners: notN2},
-		promise{step: "n3# dpkg -i quorate_NEW_amd64.deb", owners: notN3})
-	s.follow(t, "upgrade.md", "Downgrade", promise{step: waitOnN1, owners: allHosts})
 	s.waitHealthy(t, 3)
 	s.run(t, "n3", "curl -sf -m 2 http://10.0.0.200/")
 }
@@ -63,6 +56,7 @@ func followTutorial(t *testing.T, s *site) {
 	t.Helper()
 	s.follow(t, "tutorial.md", "1. Set up HAProxy")
 	s.follow(t, "tutorial.md", "2. Create the cluster", promise{step: curlVIP, owners: allHosts, example: "n1"})
+	s.makeOwner(t, "n1") // as in the output that the tutorial shows
 	s.follow(t, "tutorial.md", "3. Add a health check and a hook", promise{
 		step:   "all# systemctl reload quorate",
 		owners: allHosts,
@@ -72,18 +66,29 @@ func followTutorial(t *testing.T, s *site) {
 		s.makeOwner(t, "n1")
 	}
 	const tailLog = "n2# tail -n 1 /var/log/vip-changes.log"
-	s.followRepeatable(t, "tutorial.md", "4. Test a service failure", reset,
+	s.followRepeatable(t, "tutorial.md", "4. Test a service failure", skipFirstCall(reset),
 		promise{step: moveToN2, owners: onlyN2},
 		promise{step: curlVIP, owners: onlyN2},
 		promise{step: curlVIP, owners: notN2, example: "n1"},
 		promise{step: "n1# quorate events --group web", owners: notN2, example: "n1"},
 		promise{step: tailLog, owners: notN2},
 		promise{step: tailLog, owners: notN2}) // no failback after HAProxy has recovered
-	s.followRepeatable(t, "tutorial.md", "5. Test a crash", reset,
+	s.followRepeatable(t, "tutorial.md", "5. Test a crash", skipFirstCall(reset),
 		promise{step: moveToN2, owners: onlyN2},
 		promise{step: "n1# quorate try --kill web --yes", owners: notN2, example: "n3"},
 		promise{step: waitOnN1, owners: notN2})
 	s.waitHealthy(t, 3)
+}
+
+// skipFirstCall wraps the reset of a section that must follow the previous section without a pause.
+func skipFirstCall(reset func()) func() {
+	called := false
+	return func() {
+		if called {
+			reset()
+		}
+		called = true
+	}
 }
 
 func followMaintenance(t *testing.T, s *site) {
@@ -126,6 +131,7 @@ func TestNodeProcedures(t *testing.T) {
 			s.run(t, name, rule)
 		}
 	}
+	s.install(t)
 	s.formCluster(t)
 	s.makeOwner(t, "n3")
 	s.destroy(t, "n3")
@@ -148,6 +154,7 @@ func TestNodeProcedures(t *testing.T) {
 // TestDisasterRecovery recovers from the loss of two nodes, and then from the loss of all three.
 func TestDisasterRecovery(t *testing.T) {
 	s := newSite(t, 3)
+	s.install(t)
 	s.formCluster(t)
 	s.destroy(t, "n2")
 	s.destroy(t, "n3")
@@ -179,6 +186,7 @@ func TestDisasterRecovery(t *testing.T) {
 // TestMoveCluster gives all hosts new addresses, and resumes the cluster.
 func TestMoveCluster(t *testing.T) {
 	s := newSite(t, 3)
+	s.install(t)
 	s.formCluster(t)
 	s.run(t, "n1", addSecondGroup)
 	s.waitStatus(t, "the second group is added", hasGroups(2))

@@ -6,10 +6,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"runtime"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -18,7 +16,6 @@ import (
 
 	"github.com/quorate/quorate/tests/e2e/lab"
 	"github.com/quorate/quorate/tests/testutil/must"
-	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 const (
@@ -81,13 +78,15 @@ func TestChineseWalkthroughs(t *testing.T) {
 }
 
 // TestCommands installs quorate on three hosts and runs every command of the README verbatim.
-func TestCommands(t *testing.T) {
-	l, dist := startPackageTest(t)
+func TestCommands(t *testing.T) { followREADME(t, newSystemdHosts) }
+
+// TestCommandsWithoutSystemd is like TestCommands, but `quorate init` must run the daemons itself.
+func TestCommandsWithoutSystemd(t *testing.T) { followREADME(t, newPlainHosts) }
+
+func followREADME(t *testing.T, newHosts func(*testing.T, *lab.Lab, int) []*host) {
+	startPackageTest(t)
 	p := mustRead(t, english)
-	n := &newcomer{}
-	for i := range 3 {
-		n.hosts = append(n.hosts, newHost(t, l, i+1, dist))
-	}
+	n := &newcomer{hosts: newHosts(t, lab.NewForTest(t), 3)}
 	for _, c := range p.commands {
 		n.do(t, c)
 	}
@@ -97,13 +96,13 @@ func TestCommands(t *testing.T) {
 	}
 
 	// The non-interactive form of `quorate init` must write the same file.
-	fresh := newHost(t, lab.NewForTest(t), 1, dist)
+	fresh := newHosts(t, lab.NewForTest(t), 1)[0]
 	i := slices.IndexFunc(p.inline, func(line string) bool { return strings.HasPrefix(line, initByFlags) })
 	if i < 0 {
 		t.Fatalf("the README has no inline command that starts with %q", initByFlags)
 	}
 	for _, line := range []string{p.commands[slices.IndexFunc(p.commands, isInstall)].line, p.inline[i]} {
-		runAndLog(t, fresh, line, fresh.run)
+		fresh.mustRun(t, line)
 	}
 	n.hosts = []*host{fresh}
 	n.compareConfig(t, p.config)
@@ -113,33 +112,11 @@ const initByFlags = "quorate init --peers "
 
 func isInstall(c command) bool { return strings.HasPrefix(c.line, "dpkg -i ") }
 
-// buildDir holds the package for the whole test run.
+// buildDir holds the packages for the whole test run.
 var buildDir string
 
-// The tests mostly wait for timers, so they all run in parallel.
+// The tests mostly wait for timers, so several run in parallel.
 func TestMain(m *testing.M) { os.Exit(lab.RunTests(m, 5, &buildDir)) }
-
-// buildPackage runs `make package` for this architecture, once.
-var buildPackage = sync.OnceValues(func() ([]byte, error) {
-	return exec.Command("make", "-C", "../../..", "package", "ARCHES="+runtime.GOARCH,
-		"DIST="+filepath.Join(buildDir, "dist")).CombinedOutput()
-})
-
-// startPackageTest starts a parallel test that installs the package. It returns a lab and the
-// directory that holds the package.
-func startPackageTest(t *testing.T) (*lab.Lab, string) {
-	t.Helper()
-	tier.Long(t)
-	if _, err := exec.LookPath("dpkg"); err != nil || runtime.GOARCH != "amd64" {
-		t.Skip("installing the deb package requires dpkg and amd64")
-	}
-	t.Parallel()
-	l := lab.NewForTest(t)
-	if out, err := buildPackage(); err != nil {
-		t.Fatalf("make package: %v\n%s", err, out)
-	}
-	return l, filepath.Join(buildDir, "dist")
-}
 
 // A newcomer is a user who follows the README on three hosts.
 type newcomer struct {
@@ -173,7 +150,7 @@ func (n *newcomer) do(t *testing.T, c command) {
 	for _, number := range where {
 		h := n.hosts[number-1]
 		if c.line != "quorate init" {
-			runAndLog(t, h, strings.Replace(c.line, "TOKEN", n.token, 1), h.run)
+			h.mustRun(t, strings.Replace(c.line, "TOKEN", n.token, 1))
 			continue
 		}
 		out := runAndLog(t, h, c.line, func(line string) (string, error) {

@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -22,13 +21,15 @@ import (
 
 const (
 	configFile = "/etc/quorate/quorate.yaml"
+	dropInDir  = "/etc/systemd/system/quorate.service.d"
 	// pollInterval is the pause before a command is repeated. Each run starts several processes.
 	pollInterval = 500 * time.Millisecond
 )
 
-// A site is a set of hosts on which a test follows procedures of the manual. The hosts have a
-// stand-in for systemctl. The prompt "all#" means n1, n2 and n3.
+// A site is a set of hosts on which a test follows procedures of the manual. The hosts run
+// systemd. The prompt "all#" means n1, n2 and n3.
 type site struct {
+	judge                   *lab.Host // runs the probes
 	hosts                   map[string]*host
 	probe                   *lab.Probe     // of the VIP
 	bans                    map[string]ban // by node
@@ -37,36 +38,30 @@ type site struct {
 
 var allHosts = []string{"n1", "n2", "n3"}
 
-// newSite boots the hosts n1 to nN. quorate is not installed on them yet. The test fails if two
-// hosts ever serve the VIP at once.
-func newSite(t *testing.T, n int) *site {
+// newSite calls startPackageTest and bootSite. The test fails if two hosts ever serve the VIP at once.
+func newSite(t *testing.T, n int, otherBuilds ...func() ([]byte, error)) *site {
 	t.Helper()
-	l, dist := startPackageTest(t)
-	s := &site{hosts: map[string]*host{}, bans: map[string]ban{}}
-	judge := must.Get(l.AddHost("judge", 102))(t)
-	s.probe = must.Get(judge.StartProbe(lab.VIP4.Addr(), lab.DefaultPeriod, 0))(t)
-	for i := range n {
-		h := newHost(t, l, i+1, dist)
-		s.hosts[h.Name] = h
-		h.writeFile(t, "/run/systemctl", string(must.Get(os.ReadFile("testdata/systemctl"))(t)))
-		must.Get(h.Run("install /run/systemctl /usr/bin/systemctl && mkdir -p /run/systemd/system /var/backups"))(t)
-	}
-	t.Cleanup(func() {
-		if !t.Failed() {
-			return
-		}
-		for _, name := range slices.Sorted(maps.Keys(s.hosts)) {
-			logs, _ := s.hosts[name].run("tail -n 40 /run/units/*.log")
-			t.Logf("logs of %s:\n%s", name, logs)
-		}
-	})
+	startPackageTest(t, otherBuilds...)
+	s := bootSite(t, n)
+	s.probe = must.Get(s.judge.StartProbe(lab.VIP4.Addr(), lab.DefaultPeriod, 0))(t)
 	t.Cleanup(func() { s.checkSafety(t) })
+	return s
+}
+
+// bootSite boots the hosts n1 to nN, without a probe. quorate is not installed on them yet.
+func bootSite(t *testing.T, n int) *site {
+	t.Helper()
+	l := lab.NewForTest(t)
+	s := &site{judge: must.Get(l.AddHost("judge", 102))(t), hosts: map[string]*host{}, bans: map[string]ban{}}
+	for _, h := range newSystemdHosts(t, l, n) {
+		s.hosts[h.Name] = h
+	}
 	return s
 }
 
 func (h *host) writeFile(t *testing.T, path, content string) {
 	t.Helper()
-	cmd := h.Command("sh", "-c", `cat >"$0"`, path)
+	cmd := h.Command("sh", "-c", `mkdir -p "$(dirname "$0")" && cat >"$0"`, path)
 	cmd.Stdin = strings.NewReader(content)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("write %s on %s: %v: %s", path, h.Name, err, out)
@@ -93,13 +88,20 @@ func readSection(t *testing.T, page, title string) string {
 	return manual.Read(t, docsDir+"/"+page)[0].Section(t, title)
 }
 
-// follow performs the steps in a section of the manual, and checks the promises, which must be in
-// the order of their steps. It retries a command that fails, because a test is faster than a reader
-// and the machine may be busy.
+func readSteps(t *testing.T, page, title string) []step {
+	t.Helper()
+	steps := must.Get(parseSteps(readSection(t, page, title)))(t)
+	if len(steps) == 0 {
+		t.Fatalf("%s: section %q has no steps", page, title)
+	}
+	return steps
+}
+
+// follow performs the steps in a section of the manual without a pause, and checks the promises, which
+// must be in the order of their steps. See runStep for the commands that may be repeated.
 func (s *site) follow(t *testing.T, page, title string, promises ...promise) {
 	t.Helper()
-	limits := retryLimits{command: eventually.Slack, query: eventually.Slack}
-	must.Do(t, s.followSection(t, page, title, limits, promises))
+	must.Do(t, s.followSection(t, page, title, patientLimits, promises))
 }
 
 // followRepeatable is like follow, for a section whose results depend on which node owns the VIP. A
@@ -121,13 +123,11 @@ func (s *site) followRepeatable(t *testing.T, page, title string, reset func(), 
 // retryLimits says how long to retry a command that changes something, and one that only reads.
 type retryLimits struct{ command, query time.Duration }
 
+var patientLimits = retryLimits{command: eventually.Slack, query: eventually.Slack}
+
 func (s *site) followSection(t *testing.T, page, title string, limits retryLimits, promises []promise) error {
 	t.Helper()
-	steps := must.Get(parseSteps(readSection(t, page, title)))(t)
-	if len(steps) == 0 {
-		t.Fatalf("%s: section %q has no steps", page, title)
-	}
-	for _, st := range steps {
+	for _, st := range readSteps(t, page, title) {
 		var want promise
 		if len(promises) > 0 && promises[0].step == st.host+"# "+st.command {
 			want = promises[0]
@@ -143,11 +143,10 @@ func (s *site) followSection(t *testing.T, page, title string, limits retryLimit
 	return nil
 }
 
-// run runs a command that is not from the manual, and retries it until it succeeds.
+// run runs a command as follow does, on one host or on "all".
 func (s *site) run(t *testing.T, host, command string) {
 	t.Helper()
-	limits := retryLimits{eventually.Slack, eventually.Slack}
-	must.Do(t, s.perform(t, step{host: host, command: command}, limits, promise{}))
+	must.Do(t, s.perform(t, step{host: host, command: command}, patientLimits, promise{}))
 }
 
 func (s *site) perform(t *testing.T, st step, limits retryLimits, want promise) error {
@@ -176,7 +175,7 @@ func (s *site) perform(t *testing.T, st step, limits retryLimits, want promise) 
 var (
 	// queryPattern matches the commands that change nothing, and so can be repeated until their
 	// output is as expected.
-	queryPattern = regexp.MustCompile(`^(curl|tail|quorate (status|members|events|witness --token))\b`)
+	queryPattern = regexp.MustCompile(`^(curl|tail|quorate (status|members|events))\b`)
 	// overlapPattern matches a report of `quorate try` that saw two owners.
 	overlapPattern = regexp.MustCompile(`(?m)^two owners: (?:[^0]|0\.)`)
 	// alreadyDonePattern matches the output of apply, restore and remove if they have nothing to
@@ -185,9 +184,12 @@ var (
 	alreadyDonePattern = regexp.MustCompile(`(?m)^no changes: the cluster already has|^quorate: .*node "n\d" was removed`)
 )
 
+// runStep runs the command of a step. It polls a query until the output is the documented one. Any other
+// command, including `quorate status --wait`, must work at once, as a script needs it to, and is repeated
+// only after an error that a stalled node explains.
 func (s *site) runStep(t *testing.T, h *host, st step, limits retryLimits, want promise) error {
 	t.Helper()
-	isQuery := queryPattern.MatchString(st.command)
+	isQuery := queryPattern.MatchString(st.command) && !strings.Contains(st.command, "--wait")
 	limit := limits.command
 	if isQuery {
 		limit = limits.query
@@ -207,7 +209,7 @@ func (s *site) runStep(t *testing.T, h *host, st step, limits retryLimits, want 
 			s.rememberTokens(st.command, out)
 			return nil
 		}
-		if mayRetry := isQuery || err != nil; !mayRetry || time.Since(start) > limit {
+		if mayRetry := isQuery || err != nil && lab.IsTransient(out); !mayRetry || time.Since(start) > limit {
 			return fmt.Errorf("%s# %s: exit status %d, output:\n%s\nwant exit status 0 and the manual's output, if any:\n%s",
 				h.Name, st.command, exitStatus(err), out, st.output)
 		}
@@ -218,13 +220,11 @@ func (s *site) runStep(t *testing.T, h *host, st step, limits retryLimits, want 
 	}
 }
 
-// expand replaces the placeholders in a command of the manual. The test has only one package, which
-// serves as both the old and the new version; tests/e2e/scenarios upgrades from real releases. The
-// hosts have no package mirror, so apt-get only verifies that the programs are installed.
+// expand replaces the placeholders in a command of the manual.
 func (s *site) expand(command string) string {
 	return strings.NewReplacer(
 		"JOIN_TOKEN", s.joinToken, "WITNESS_TOKEN", s.witnessToken,
-		"_NEW_", "_*_", "_OLD_", "_*_", "apt-get install -y", "which",
+		"_NEW_", "_*_", "quorate_OLD_", "old/quorate_*_",
 	).Replace(command)
 }
 
@@ -237,10 +237,9 @@ func (s *site) rememberTokens(command, out string) {
 	}
 }
 
-// formCluster installs quorate on n1, n2 and n3, and forms a cluster with the group web.
+// formCluster forms a cluster of n1, n2 and n3 with the group web.
 func (s *site) formCluster(t *testing.T) {
 	t.Helper()
-	s.run(t, "all", "dpkg -i quorate_*_amd64.deb")
 	s.run(t, "n1", "quorate init --peers 10.0.0.2,10.0.0.3 --vip 10.0.0.200/24")
 	s.run(t, "n2", "quorate init --join JOIN_TOKEN")
 	s.run(t, "n3", "quorate init --join JOIN_TOKEN")
@@ -250,7 +249,8 @@ func (s *site) formCluster(t *testing.T) {
 // destroy simulates the loss of a host and its replacement by a fresh one. It bans the node.
 func (s *site) destroy(t *testing.T, name string) {
 	t.Helper()
-	s.run(t, name, "systemctl crash quorate && dpkg --purge quorate && test ! -e /var/lib/quorate")
+	s.hosts[name].crash(t, "quorate")
+	s.run(t, name, "dpkg --purge quorate && test ! -e /var/lib/quorate")
 	s.ban(name, "the loss of its host")
 }
 

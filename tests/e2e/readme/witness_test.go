@@ -13,13 +13,13 @@ import (
 // failure of the witness and that of its owner. The remaining host is then recovered.
 func TestTwoHostsAndAWitness(t *testing.T) {
 	s := newSite(t, 3)
-	s.run(t, "all", "dpkg -i quorate_*_amd64.deb")
+	s.install(t)
 	s.ban("n3", "it was chosen as the witness host")
 	s.follow(t, "witness.md", "Set up a shared witness", promise{step: waitOnN1, owners: notN3})
 	s.waitHealthy(t, 3)
 	s.run(t, "n1", "quorate try --move web --yes 2>&1 | grep 'a shared witness cannot probe'")
 
-	s.run(t, "n3", "systemctl crash quorate-witness")
+	s.hosts["n3"].crash(t, "quorate-witness")
 	s.waitStatus(t, "the VIP is served without the witness", func(st nodestatus.Status) bool {
 		unreachable := func(m nodestatus.MemberStatus) bool { return !m.Alive }
 		return st.Quorum && slices.ContainsFunc(st.Members, unreachable) && st.VIPs[0].Open
@@ -29,7 +29,8 @@ func TestTwoHostsAndAWitness(t *testing.T) {
 	s.waitHealthy(t, 3)
 
 	s.makeOwner(t, "n2")
-	s.run(t, "n2", "quorate status --wait 2m && systemctl crash quorate")
+	s.run(t, "n2", "quorate status --wait 2m")
+	s.hosts["n2"].crash(t, "quorate")
 	s.ban("n2", "its crash")
 	must.Do(t, s.checkOwner(t, "the crash of n2", onlyN1...))
 
@@ -47,4 +48,14 @@ func TestTwoHostsAndAWitness(t *testing.T) {
 		t.Errorf("the witness lists %s, want the recovered cluster %s and not the old cluster %s",
 			list, after.ClusterID, before.ClusterID)
 	}
+}
+
+// TestWitnessReportsReadiness runs the witness's commands straight after its first start. A wrapper
+// delays the start, as a slow host would.
+func TestWitnessReportsReadiness(t *testing.T) {
+	h := newSite(t, 1).hosts["n1"]
+	h.writeFile(t, "/etc/systemd/system/quorate-witness.service.d/slow.conf",
+		"[Service]\nExecStart=\nExecStart=/bin/sh -c 'sleep 1; quorate witness; exit'\n")
+	h.mustRun(t, "dpkg -i quorate_*_amd64.deb")
+	h.mustRun(t, "systemctl enable --now quorate-witness && quorate witness list && quorate witness --token")
 }

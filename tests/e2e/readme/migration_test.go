@@ -1,13 +1,11 @@
-package interop
+package readme
 
 import (
 	"bytes"
-	"encoding/json"
 	"fmt"
 	"net/netip"
 	"os"
 	"os/exec"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -20,7 +18,6 @@ import (
 	"github.com/quorate/quorate/tests/e2e/lab"
 	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
-	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // guideKeepalivedConf returns the keepalived.conf of n1 or n2, the pair in docs/migrate.md. Each is
@@ -39,7 +36,7 @@ func guideKeepalivedConf(n int) string {
 	const v2 = "advert_int 1\n\tauthentication {\n\t\tauth_type PASS\n\t\tauth_pass a-long-password\n\t}\n\t"
 	for _, in := range [][]string{
 		{"web", "51", web, v2 + fmt.Sprintf("virtual_ipaddress_excluded {\n\t\t%s\n\t\t%s\n\t}", excludedVIP, companionVIP),
-			shadowVIP4.String()},
+			lab.VIP4.String()},
 		{"db", "52", db, v2 + fmt.Sprintf("unicast_src_ip 10.0.0.%d\n\tunicast_peer {\n\t\t10.0.0.%d\n\t}", n, 3-n),
 			dbVIP.String()},
 		{"six", "53", web, "version 3\n\tadvert_int 0.5", guideVIP6.String()},
@@ -71,11 +68,8 @@ var (
 	companionVIP = netip.MustParsePrefix("2001:db8::f:2/64") // the import gives it a group without VRRP
 )
 
-// A guideCommand is a command line of docs/migrate.md, and the host that its prompt names.
-type guideCommand struct{ host, line string }
-
-// A step is a numbered section of the guide.
-type step struct{ commands, rollback []guideCommand }
+// A guideStep is a numbered section of the guide.
+type guideStep struct{ commands, rollback []step }
 
 // guideOwners names the hosts that hold n1's VIPs and n2's VIP after each step, as in the guide's
 // table.
@@ -83,29 +77,24 @@ var guideOwners = map[int][2]string{1: {"n1", "n2"}, 2: {"n1", "n2"}, 3: {"n1", 
 
 const (
 	shadowStep      = 2
-	guideFile       = "/etc/quorate/quorate.yaml"
 	switchToQuorate = "systemctl disable --now keepalived && systemctl enable --now quorate"
 	// guideEdits stands for the operator's edits after the import: a longer lease, the longer advert
 	// interval that it needs, and another cluster-wide key.
 	guideEdits = `sed -i 's/^vips:$/lease: 500ms\n&/; s/interval: 500ms/interval: 600ms/; ` +
-		`s/^  web:$/&\n    reset_connections: false/' ` + guideFile
+		`s/^  web:$/&\n    reset_connections: false/' ` + configFile
 	// guideInterval is the longest advert interval in guideKeepalivedConf. It limits both how long
 	// two routers serve a VIP, and how long a Backup waits after the Active router has stopped.
 	guideInterval = time.Second
+	// loadSlack is the extra delay that routers are allowed on a busy machine.
+	loadSlack        = 500 * time.Millisecond
+	guideProbePeriod = 50 * time.Millisecond
 )
 
 // guideSteps returns the steps of the guide by number.
-func guideSteps(t *testing.T) map[int]step {
+func guideSteps(t *testing.T) map[int]guideStep {
 	t.Helper()
 	page := string(must.Get(os.ReadFile("../../../docs/migrate.md"))(t))
-	prompt := regexp.MustCompile(`(?m)^(n\d)# (.+)$`)
-	commands := func(text string) (out []guideCommand) {
-		for _, m := range prompt.FindAllStringSubmatch(text, -1) {
-			out = append(out, guideCommand{host: m[1], line: m[2]})
-		}
-		return out
-	}
-	steps := map[int]step{}
+	steps := map[int]guideStep{}
 	for section := range strings.SplitSeq(page, "\n## ") {
 		heading, _, _ := strings.Cut(section, ".")
 		number, err := strconv.Atoi(heading)
@@ -113,7 +102,7 @@ func guideSteps(t *testing.T) map[int]step {
 			continue
 		}
 		forward, back, _ := strings.Cut(section, "**Rollback:**")
-		s := step{commands: commands(forward), rollback: commands(back)}
+		s := guideStep{commands: must.Get(parseSteps(forward))(t), rollback: must.Get(parseSteps(back))(t)}
 		if len(s.commands) == 0 || (len(s.rollback) > 0) != (number > shadowStep) {
 			t.Fatalf("step %d of migrate.md has %d commands and %d for its rollback, want commands in every step "+
 				"and for every rollback after step %d", number, len(s.commands), len(s.rollback), shadowStep)
@@ -130,34 +119,36 @@ func guideSteps(t *testing.T) map[int]step {
 type migration struct {
 	t       *testing.T
 	retry   eventually.RetryFunc
-	steps   map[int]step
-	hosts   map[string]*guideHost
-	wire    *wire
-	checked lab.Instant       // the probes before this time have been checked
-	edited  map[string]string // the files of n1 and n2 after guideEdits
+	steps   map[int]guideStep
+	site    *site
+	probes  map[netip.Prefix]*lab.Probe // by VIP
+	checked lab.Instant                 // the probes before this time have been checked
+	edited  map[string]string           // the files of n1 and n2 after guideEdits
 }
 
 // runMigration starts keepalived on two hosts, does step 1 and the operator's edits, and then calls
 // run.
 func runMigration(t *testing.T, run func(*migration)) {
 	t.Helper()
-	tier.Long(t)
-	t.Parallel()
+	startPackageTest(t)
 	eventually.Passes(t, func(t *testing.T, retry eventually.RetryFunc) {
-		l := lab.NewForTest(t)
-		hosts, all := newGuideHosts(t, l, guideKeepalivedConf(1), guideKeepalivedConf(2), "")
-		m := &migration{t: t, retry: retry, steps: guideSteps(t), hosts: hosts, edited: map[string]string{}}
-		m.wire = watchWire(t, addHost(t, l, "judge", proberNumber), all,
-			[]netip.Addr{shadowVIP4.Addr(), dbVIP.Addr(), guideVIP6.Addr(), excludedVIP.Addr(), companionVIP.Addr()})
-		hosts["n1"].run(t, "systemctl enable --now keepalived")
-		hosts["n2"].run(t, "systemctl enable --now keepalived")
+		s := bootSite(t, 3)
+		m := &migration{t: t, retry: retry, steps: guideSteps(t), site: s, edited: map[string]string{}}
+		m.probes = map[netip.Prefix]*lab.Probe{}
+		for _, vip := range []netip.Prefix{lab.VIP4, dbVIP, guideVIP6, excludedVIP, companionVIP} {
+			m.probes[vip] = must.Get(s.judge.StartProbe(vip.Addr(), guideProbePeriod, 0))(t)
+		}
+		s.install(t)
+		s.writeKeepalivedConfs(t, guideKeepalivedConf)
+		s.run(t, "n1", "systemctl enable --now keepalived")
+		s.run(t, "n2", "systemctl enable --now keepalived")
 		m.awaitOwners(1)
 		m.checked = lab.Now()
 		m.do(1)
 		for _, name := range []string{"n1", "n2"} {
-			hosts[name].run(t, guideEdits)
-			hosts[name].run(t, "quorate check "+guideFile)
-			m.edited[name] = hosts[name].run(t, "cat "+guideFile)
+			s.hosts[name].mustRun(t, guideEdits)
+			s.hosts[name].mustRun(t, "quorate check "+configFile)
+			m.edited[name] = s.hosts[name].mustRun(t, "cat "+configFile)
 		}
 		run(m)
 	})
@@ -194,14 +185,13 @@ func TestMigrationInReverse(t *testing.T) {
 func TestQuickMigration(t *testing.T) {
 	runMigration(t, func(m *migration) {
 		began := time.Now()
-		m.run([]guideCommand{{"n1", switchToQuorate}, {"n2", switchToQuorate}})
+		m.run([]step{{host: "n1", command: switchToQuorate}, {host: "n2", command: switchToQuorate}})
 		m.checkMigrated()
 		m.t.Logf("the cluster tolerates 1 failure after %s", time.Since(began).Round(time.Second/10))
 		m.awaitOwners(5)
 		m.checkProbes("the switch", 10*time.Second) // the guide allows "a few seconds"
 
-		const crash = "kill -KILL $(cat /run/quorate.main)"
-		m.hosts["n1"].run(m.t, crash)
+		m.site.hosts["n1"].crash(m.t, "quorate")
 		switchBack, removal := m.steps[5].rollback[:1], m.steps[5].rollback[1:]
 		m.run(switchBack)
 		m.awaitOwners(4)
@@ -209,7 +199,7 @@ func TestQuickMigration(t *testing.T) {
 		m.awaitOwners(3)
 		m.run(removal)
 		m.checkReached(3, "the rollbacks of steps 5 and 4")
-		m.hosts["n2"].run(m.t, crash)
+		m.site.hosts["n2"].crash(m.t, "quorate")
 		m.rollBack(3)
 		m.checkFiles()
 	})
@@ -220,7 +210,7 @@ func (m *migration) do(numbers ...int) {
 	m.t.Helper()
 	for _, number := range numbers {
 		if number == shadowStep {
-			runShadowStep(m.t, m.hosts, m.steps[number].commands)
+			runShadowStep(m.t, m.site.hosts, m.steps[number].commands)
 		} else {
 			m.run(m.steps[number].commands)
 		}
@@ -237,15 +227,10 @@ func (m *migration) rollBack(numbers ...int) {
 	}
 }
 
-func (m *migration) run(commands []guideCommand) {
+func (m *migration) run(commands []step) {
 	m.t.Helper()
 	for _, c := range commands {
-		out := m.hosts[c.host].run(m.t, c.line)
-		if strings.HasSuffix(c.line, "--token") {
-			for _, h := range m.hosts {
-				h.token = strings.TrimSpace(out)
-			}
-		}
+		m.site.run(m.t, c.host, c.command)
 	}
 }
 
@@ -263,21 +248,36 @@ func (m *migration) checkReached(number int, action string) {
 func (m *migration) awaitOwners(number int) {
 	m.t.Helper()
 	owners := guideOwners[number]
-	for _, vip := range []netip.Prefix{shadowVIP4, guideVIP6, excludedVIP, companionVIP} {
-		awaitOwner(m.t, m.wire, vip, m.hosts[owners[0]].Host)
-	}
-	awaitOwner(m.t, m.wire, dbVIP, m.hosts[owners[1]].Host)
+	from := lab.Now()
+	until(m.t, fmt.Sprintf("the VIPs are where step %d leaves them", number), func() error {
+		const settleTime = 300 * time.Millisecond
+		now := lab.Now()
+		for vip, probe := range m.probes {
+			want := owners[0]
+			if vip == dbVIP {
+				want = owners[1]
+			}
+			replies := probe.TraceBetween(now.Add(-settleTime), now).Replies
+			if got := lab.Owners(replies, 0, now); !slices.Equal(got, []string{want}) || now.Sub(from) < settleTime {
+				return fmt.Errorf("%s is served by %v, want only %s for %v", vip, got, want, settleTime)
+			}
+		}
+		return nil
+	})
 }
 
 // checkProbes looks for two owners and for no owner in the probes since its last call.
 func (m *migration) checkProbes(action string, maxOutage time.Duration) {
 	m.t.Helper()
 	now := lab.Now()
-	m.wire.catchUp()
-	for _, vip := range m.wire.vips {
-		probes := m.wire.probesBetween(vip, m.checked, now)
-		overlap := longestOverlap(probes)
-		outage := longestRun(probes, hasNoReply)
+	for vip, probe := range m.probes {
+		must.Do(m.t, probe.Err())
+		trace := probe.TraceBetween(m.checked, now)
+		var overlap time.Duration
+		for _, span := range lab.Overlaps([]lab.Trace{trace}) {
+			overlap = max(overlap, span.Length())
+		}
+		outage := lab.Outage(trace.Replies, m.checked, now).Length()
 		m.t.Logf("%s: %s had two owners for %v, and none for %v", action, vip, overlap, outage)
 		if limit := guideInterval + loadSlack; overlap > limit {
 			m.t.Errorf("during %s, two hosts served %s for %v, want at most %v", action, vip, overlap, limit)
@@ -286,21 +286,19 @@ func (m *migration) checkProbes(action string, maxOutage time.Duration) {
 			m.retry("during %s, %s was down for %v, want at most %v", action, vip, outage, maxOutage)
 		}
 	}
-	m.checked = now.Add(-2 * replySlack) // probesBetween has omitted the latest probes
+	m.checked = now
 }
 
 // checkDaemon checks that a host's daemon runs with guideEdits, and reaches all members.
 func (m *migration) checkDaemon(name string) {
 	m.t.Helper()
-	h := m.hosts[name]
+	h := m.site.hosts[name]
 	// The file must match the cluster configuration, or its node would warn permanently.
-	h.run(m.t, "quorate diff --exit-code "+guideFile)
-	h.run(m.t, "grep 'reset_connections: false' "+guideFile)
+	h.await(m.t, "quorate diff --exit-code "+configFile)
+	h.mustRun(m.t, "grep 'reset_connections: false' "+configFile)
 	var status nodestatus.Status
-	until(m.t, "the daemon on "+name+" reaches all members", 5*time.Second, func() bool {
-		out, _ := h.command("quorate status --json").Output() // the exit code reflects warnings
-		status = nodestatus.Status{}
-		must.Do(m.t, json.Unmarshal(out, &status))
+	eventually.True(m.t, "the daemon on "+name+" reaches all members", 5*time.Second, func() bool {
+		status, _ = h.status()
 		return !slices.ContainsFunc(status.Members, func(s nodestatus.MemberStatus) bool { return !s.Alive })
 	})
 	if status.LeaseMS != 500 {
@@ -311,10 +309,7 @@ func (m *migration) checkDaemon(name string) {
 // checkMigrated checks that the cluster tolerates one failure, and has the operator's edits.
 func (m *migration) checkMigrated() {
 	m.t.Helper()
-	until(m.t, "the status on n1 says \"tolerates 1 failure\"", time.Minute, func() bool {
-		out, _ := m.hosts["n1"].command("quorate status").Output()
-		return bytes.Contains(out, []byte("tolerates 1 failure"))
-	})
+	m.site.hosts["n1"].await(m.t, "quorate status | grep 'tolerates 1 failure'")
 	m.checkDaemon("n1")
 	m.checkDaemon("n2")
 	m.checkFiles()
@@ -325,8 +320,8 @@ func (m *migration) checkFiles() {
 	m.t.Helper()
 	unquote := strings.NewReplacer("'", "") // unlike the guide, the importer quotes the peers
 	for name, want := range m.edited {
-		got := must.Get(m.hosts[name].command("cat " + guideFile).Output())(m.t)
-		if diff := cmp.Diff(unquote.Replace(want), unquote.Replace(string(got))); diff != "" {
+		got := must.Get(m.site.hosts[name].run("cat " + configFile))(m.t)
+		if diff := cmp.Diff(unquote.Replace(want), unquote.Replace(got)); diff != "" {
 			m.t.Errorf("the file on %s differs from the one that the operator edited (-want +got):\n%s", name, diff)
 		}
 	}
@@ -334,13 +329,13 @@ func (m *migration) checkFiles() {
 
 // runShadowStep starts all shadow nodes, and interrupts them once they have something to report,
 // which is the rollback of that step. The guide lets them run for a day.
-func runShadowStep(t *testing.T, hosts map[string]*guideHost, commands []guideCommand) {
+func runShadowStep(t *testing.T, hosts map[string]*host, commands []step) {
 	t.Helper()
 	var out []*bytes.Buffer
 	var cmds []*exec.Cmd
 	for _, c := range commands {
 		b := &bytes.Buffer{}
-		cmd := hosts[c.host].command("echo $$ > /run/shadow.main && exec prioritized " + c.line)
+		cmd := hosts[c.host].Command("sh", "-c", "echo $$ > /run/shadow.main && exec "+c.command)
 		cmd.Stdout = b
 		cmd.Stderr = b
 		must.Do(t, cmd.Start())
@@ -348,14 +343,11 @@ func runShadowStep(t *testing.T, hosts map[string]*guideHost, commands []guideCo
 		cmds = append(cmds, cmd)
 	}
 	for _, c := range commands {
-		until(t, "the shadow on "+c.host+" lists the group web", time.Minute, func() bool {
-			b, _ := hosts[c.host].command("quorate status --socket /run/quorate/quorate.sock.shadow").Output()
-			return bytes.Contains(b, []byte("web"))
-		})
+		hosts[c.host].await(t, "quorate status --socket /run/quorate/quorate.sock.shadow | grep web")
 	}
-	pause(3 * time.Second)
+	time.Sleep(3 * time.Second)
 	for _, c := range commands {
-		must.Do(t, hosts[c.host].command("kill -INT $(cat /run/shadow.main)").Run())
+		hosts[c.host].mustRun(t, "kill -INT $(cat /run/shadow.main)")
 	}
 	for i, cmd := range cmds {
 		err := cmd.Wait()
@@ -365,17 +357,4 @@ func runShadowStep(t *testing.T, hosts map[string]*guideHost, commands []guideCo
 				commands[i], err, text)
 		}
 	}
-}
-
-// awaitOwner waits until only want has served a VIP for a while.
-func awaitOwner(t *testing.T, w *wire, vip netip.Prefix, want *lab.Host) {
-	t.Helper()
-	began := lab.Now()
-	until(t, "only "+want.Name+" serves "+vip.String(), 15*time.Second, func() bool {
-		probes := w.probesBetween(vip.Addr(), lab.Now().Add(-settleTime), lab.Now())
-		return len(probes) > 0 && !slices.ContainsFunc(probes, func(p probe) bool {
-			return !slices.Equal(p.by, []string{want.Name})
-		})
-	})
-	t.Logf("only %s serves %s after %v", want.Name, vip, lab.Now().Sub(began).Round(time.Millisecond))
 }

@@ -1,0 +1,104 @@
+package readme
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/quorate/quorate/tests/testutil/manual"
+)
+
+// writeKeepalivedConfs installs the keepalived.conf of n1 and n2, and gives both hosts the copies that
+// the migration guide asks for.
+func (s *site) writeKeepalivedConfs(t *testing.T, conf func(n int) string) {
+	t.Helper()
+	for i, name := range notN3 {
+		text := conf(i + 1)
+		s.hosts[name].writeFile(t, "/etc/keepalived/keepalived.conf", text)
+		for _, holder := range notN3 {
+			s.hosts[holder].writeFile(t, "/root/"+name+"/keepalived.conf", text)
+		}
+	}
+}
+
+// pairKeepalivedConf returns the keepalived.conf of one of two load balancers.
+func pairKeepalivedConf(n int) string {
+	return fmt.Sprintf(`global_defs {
+	script_user root
+}
+vrrp_script alive {
+	script /usr/local/bin/alive
+	interval 2
+}
+vrrp_instance web {
+	interface eth0
+	virtual_router_id 51
+	priority %d
+	nopreempt
+	virtual_ipaddress {
+		10.0.0.200/24
+	}
+	track_script {
+		alive
+	}
+	notify /usr/local/bin/notify
+}
+`, 200-50*n)
+}
+
+// writeScript installs a shell script in /usr/local/bin on all hosts.
+func (s *site) writeScript(t *testing.T, name, body string) {
+	t.Helper()
+	for _, h := range s.hosts {
+		h.writeFile(t, "/usr/local/bin/"+name, "#!/bin/sh\n"+body+"\n")
+		h.mustRun(t, "chmod +x /usr/local/bin/"+name)
+	}
+}
+
+// preparePair sets up HAProxy, and keepalived with the given notify script, but does not start keepalived.
+func (s *site) preparePair(t *testing.T, notifyScript string) {
+	t.Helper()
+	s.follow(t, "tutorial.md", "1. Set up HAProxy")
+	s.run(t, "all", "systemctl enable haproxy")
+	s.writeScript(t, "alive", "killall -0 haproxy")
+	s.writeScript(t, "notify", notifyScript)
+	s.writeKeepalivedConfs(t, pairKeepalivedConf)
+}
+
+// migratePair follows the quick form of the migration guide, which makes n3 the shared witness.
+func (s *site) migratePair(t *testing.T) {
+	t.Helper()
+	s.follow(t, "migrate.md", "1. Import the configuration")
+	s.run(t, "n1", switchToQuorate)
+	s.run(t, "n2", switchToQuorate)
+	s.waitForPair(t)
+}
+
+// importPair creates the most common installation: two hosts with HAProxy and the scripts of their
+// keepalived, and a shared witness.
+func (s *site) importPair(t *testing.T, notifyScript string) {
+	t.Helper()
+	s.preparePair(t, notifyScript)
+	s.migratePair(t)
+}
+
+// waitForPair waits until both n1 and n2 report that either may fail.
+func (s *site) waitForPair(t *testing.T) {
+	t.Helper()
+	for _, name := range notN3 {
+		s.run(t, name, "quorate status --wait 2m")
+	}
+}
+
+// orderAfterService installs the drop-in that hooks.md recommends for clean reboots.
+func (s *site) orderAfterService(t *testing.T) {
+	t.Helper()
+	for _, h := range s.hosts {
+		h.writeFile(t, dropInDir+"/override.conf", firstCodeBlock(t, "hooks.md", "Reboots and systemd"))
+		h.mustRun(t, "systemctl daemon-reload")
+	}
+}
+
+func firstCodeBlock(t *testing.T, page, title string) string {
+	t.Helper()
+	return manual.Page{Text: readSection(t, page, title)}.Code()[0].Text
+}
