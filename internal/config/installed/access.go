@@ -40,9 +40,9 @@ func ReviewOnHost(doc fsm.Document) HostReview {
 		}
 	}
 	unusable, inShell := reviewExecutables(root, doc)
-	inaccessible := reviewAccess(doc, loadUnit(root, daemonUnit).sandbox())
-	out.Unusable = slices.Concat(out.Unusable, inaccessible, unusable)
-	out.Suspect = slices.Concat(out.Suspect, inShell, reviewOrdering(root, doc))
+	daemon := loadDaemonUnit(root)
+	out.Unusable = slices.Concat(out.Unusable, reviewAccess(doc, daemon.sandbox()), unusable)
+	out.Suspect = slices.Concat(out.Suspect, inShell, reviewOrdering(root, doc, daemon))
 	return out
 }
 

@@ -40,7 +40,7 @@ func (p *problemList) checkProgram(path string, argv []string) {
 	}
 	info, err := os.Stat(argv[0])
 	switch {
-	case errors.Is(err, fs.ErrPermission) && loadUnit(os.DirFS("/"), daemonUnit).sandbox().hiddenBy(argv[0]) == protectHome:
+	case errors.Is(err, fs.ErrPermission) && loadDaemonUnit(os.DirFS("/")).sandbox().hiddenBy(argv[0]) == protectHome:
 		p.add(path, "cannot access the program: "+errorWithoutPath(err), argv[0],
 			"move it to /usr/local/bin, because the daemon's systemd sandbox hides /root and /home (ProtectHome)")
 	case errors.Is(err, fs.ErrNotExist):

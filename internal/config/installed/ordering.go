@@ -20,15 +20,15 @@ var (
 	systemctlCall = regexp.MustCompile(`\bsystemctl\s([^;&|()<>]*)`)
 	// skipsOrdering matches the options with which systemctl does not wait for other jobs.
 	skipsOrdering = regexp.MustCompile(`--no-block|ignore-dependencies`)
-	// jobVerbs lists the systemctl commands that a backup or fault hook may use to queue a job. It lacks
-	// start, which a script for all states runs only on the owner.
+	// serviceCall matches the older commands that call systemctl. Its groups hold the unit and the verb.
+	serviceCall = regexp.MustCompile(`(?:(?:^|[\s/;&|(])service\s+|/init\.d/)([\w@.-]+)\s+([a-z-]+)`)
+	// jobVerbs lists the systemctl commands that queue a job, except for start.
 	jobVerbs = []string{"stop", "reload", "restart", "try-restart", "reload-or-restart", "try-reload-or-restart"}
 )
 
 // reviewOrdering warns about each backup or fault hook that waits for a job of a systemd unit which is
-// ordered before the daemon. It reads the units and the scripts from root.
-func reviewOrdering(root fs.FS, doc fsm.Document) []config.Problem {
-	daemon := loadUnit(root, daemonUnit)
+// ordered before the daemon. It reads the scripts from root.
+func reviewOrdering(root fs.FS, doc fsm.Document, daemon unit) []config.Problem {
 	if len(daemon) == 0 {
 		return nil
 	}
@@ -51,8 +51,12 @@ func reviewOrdering(root fs.FS, doc fsm.Document) []config.Problem {
 // checkOrdering warns if s waits for a job of a unit that the daemon's unit lists in After=.
 func (r *reviewer) checkOrdering(s source, daemon unit) {
 	after := strings.Fields(strings.Join(daemon.values("After"), " "))
+	verbs := jobVerbs
+	if s.file == "" { // a script may serve all states, and start the service only on the owner
+		verbs = append([]string{"start"}, verbs...)
+	}
 	for _, l := range s.lines {
-		for _, name := range awaitedUnits(l.text) {
+		for _, name := range awaitedUnits(l.text, verbs) {
 			isNamed := func(listed string) bool { return listed == name || listed == name+".service" }
 			if i := slices.IndexFunc(after, isNamed); i >= 0 {
 				r.warn(fmt.Sprintf("%s waits for systemctl, but %s has After=%s, so the hook can hang while the daemon stops",
@@ -62,12 +66,13 @@ func (r *reviewer) checkOrdering(s source, daemon unit) {
 	}
 }
 
-// awaitedUnits returns the arguments that follow the verb in each call of systemctl that waits for an
-// ordered job.
-func awaitedUnits(line string) (names []string) {
+// awaitedUnits returns the arguments that follow one of the verbs in each call of systemctl that waits
+// for an ordered job.
+func awaitedUnits(line string, verbs []string) (names []string) {
+	line = serviceCall.ReplaceAllString(line, ";systemctl $2 $1")
 	for _, call := range systemctlCall.FindAllStringSubmatch(line, -1) {
 		args := strings.FieldsFunc(call[1], func(r rune) bool { return strings.ContainsRune(" \t\"'", r) })
-		verb := slices.IndexFunc(args, func(arg string) bool { return slices.Contains(jobVerbs, arg) })
+		verb := slices.IndexFunc(args, func(arg string) bool { return slices.Contains(verbs, arg) })
 		if verb >= 0 && !skipsOrdering.MatchString(call[1]) {
 			names = append(names, args[verb+1:]...)
 		}

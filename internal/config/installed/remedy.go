@@ -30,6 +30,6 @@ var hints = map[remedy]string{
 	fixExitStatus: "make it exit with a nonzero status when the service is down, " +
 		"or use an http, tcp or process health check",
 	fixNoShell:     "run pgrep without a shell, or use a process health check",
-	fixJobMode:     "pass --job-mode=ignore-dependencies to systemctl; see docs/hooks.md#reboots-and-systemd",
+	fixJobMode:     "use systemctl --job-mode=ignore-dependencies; see docs/hooks.md#reboots-and-systemd",
 	fixPermissions: "change its owner or mode, or move the program to /usr/local/bin",
 }

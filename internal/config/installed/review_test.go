@@ -106,11 +106,10 @@ func TestLoadSandbox(t *testing.T) {
 	root := fstest.MapFS{"usr/lib/systemd/system/quorate.service": unit}
 	check := func(name string, want sandbox) {
 		t.Helper()
-		if got := loadUnit(root, daemonUnit).sandbox(); !reflect.DeepEqual(got, want) {
+		if got := loadDaemonUnit(root).sandbox(); !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: sandbox() = %+v, want %+v", name, got, want)
 		}
 	}
-	check("systemd is not running", sandbox{})
 	root["run/systemd/system/other.service"] = &fstest.MapFile{}
 	check("packaged unit", sandbox{})
 	dropIn := must.Get(os.ReadFile("../../../deploy/systemd/00-sandbox.conf"))(t)
@@ -123,6 +122,9 @@ func TestLoadSandbox(t *testing.T) {
 			"BindReadOnlyPaths=-/srv/a:/tmp/a\n")}
 	check("relaxed drop-in", sandbox{privateTmp: true, visible: []string{"/tmp/a"}})
 
+	delete(root, "run/systemd/system/other.service")
+	check("systemd is not running", sandbox{})
+	root["run/systemd/system/other.service"] = &fstest.MapFile{}
 	delete(root, "usr/lib/systemd/system/quorate.service")
 	check("unit is not installed", sandbox{})
 }

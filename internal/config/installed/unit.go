@@ -21,19 +21,19 @@ type unit []assignment
 
 type assignment struct{ key, value string }
 
-// loadUnit reads the named unit from root, a host's file system. The result is empty if the host
+// loadDaemonUnit reads daemonUnit from root, a host's file system. The result is empty if the host
 // does not run systemd or the unit is not installed.
-func loadUnit(root fs.FS, name string) unit {
+func loadDaemonUnit(root fs.FS) unit {
 	if _, err := fs.Stat(root, "run/systemd/system"); err != nil {
 		return nil
 	}
 	text := ""
 	dropIns := map[string]string{}
 	for _, dir := range slices.Backward(unitDirs) {
-		if found := readText(root, path.Join("/", dir, name)); found != "" {
+		if found := readText(root, path.Join("/", dir, daemonUnit)); found != "" {
 			text = found
 		}
-		files, _ := fs.Glob(root, path.Join(dir, name+".d/*.conf")) // fails only for a malformed pattern
+		files, _ := fs.Glob(root, path.Join(dir, daemonUnit+".d/*.conf")) // fails only for a malformed pattern
 		for _, file := range files {
 			dropIns[path.Base(file)] = readText(root, "/"+file)
 		}

@@ -34,9 +34,9 @@ var groupCatalog = map[finding.ID]catalogEntry{
 	finding.Script: {
 		cause: "A health check or hook depends on keepalived or has no #! line, a health check can never fail, " +
 			"or a hook waits for a systemd unit that waits for the daemon.",
-		impact: "the command may behave differently under the daemon than in a shell",
+		impact: "the command may fail, hang, or keep a VIP on a node whose service is down",
 		advice: "change the command or the systemd unit; `quorate check` on that node says how",
-		topic:  "hooks.md#permissions-of-scripts",
+		topic:  "migrate.md#how-scripts-run",
 	},
 	finding.Standby: {
 		cause: "Every node other than the owner is drained, stopping, unreachable, ineligible or a witness, or " +

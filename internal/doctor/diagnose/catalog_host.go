@@ -8,8 +8,8 @@ var daemonCatalog = map[finding.ID]catalogEntry{
 		cause: "The process lacks Linux capabilities that the daemon needs.",
 		impact: "without them the daemon cannot add addresses, open raw sockets or attach the fence, so it fails " +
 			"to start or cannot hold VIPs",
-		advice: "run the daemon as root or with the capabilities in deploy/systemd, also in a container; run " +
-			"`quorate doctor` with sudo",
+		advice: "run the daemon as root or with the capabilities in deploy/systemd/00-sandbox.conf, also in a " +
+			"container; run `quorate doctor` with sudo",
 		topic: "troubleshooting.md#a-node-will-not-start-or-join",
 	},
 	finding.ClockRate: {
