@@ -10,6 +10,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/config/installed"
+	"github.com/quorate/quorate/internal/protocol"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
@@ -66,7 +67,7 @@ func (t *translation) reportHookConditions() {
 	}
 	t.report(all[0].stmt, Changed, "keepalived does not wait for notify scripts, but quorate runs a group's hooks one "+
 		"at a time, passes JSON on standard input, and reports a nonzero exit status. Every hook must exit: it is "+
-		"killed after hooks.timeout, imported as the maximum of %s", config.FormatDuration(maxHookTimeout))
+		"killed after hooks.timeout, imported as the maximum of %s", config.FormatDuration(protocol.ImportedHookTimeout))
 	if c, ok := findCommand(all, "", "backup"); ok {
 		t.report(c.stmt, Changed, "when the owner's daemon stops, quorate runs the backup hook, with "+
 			"QUORATE_REASON=shutdown; keepalived runs only notify_stop, and notify with STOP. The hook also runs when "+

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/protocol"
 )
 
 // MaxRunningHooks is the maximum number of hook programs that run concurrently on a node. The same
@@ -36,7 +37,9 @@ func AreNotifications(own, clusterWide fsm.Hooks) bool {
 
 // AreImported reports whether hooks have the settings that `quorate import` gives to the notify scripts
 // of keepalived. The configuration has no other record of their origin.
-func AreImported(h fsm.Hooks) bool { return h.Rerun == fsm.RerunNever && h.Timeout == time.Hour }
+func AreImported(h fsm.Hooks) bool {
+	return h.Rerun == fsm.RerunNever && h.Timeout == protocol.ImportedHookTimeout
+}
 
 // A HookInput describes to a hook program why it runs.
 type HookInput struct {

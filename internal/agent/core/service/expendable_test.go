@@ -38,7 +38,11 @@ func TestExpendableHooks(t *testing.T) {
 
 func TestExcusedFailureLeavesNoAlert(t *testing.T) {
 	d := newDriver(t, importedHooks(), fsm.Hooks{})
-	d.settleIn(active)
+	d.enter(active)
+	d.OnFinished(core.HookFinished{Gen: d.running.Gen, Err: errExit, Excused: true})
+	if got := d.Failure(); got != (Failure{}) {
+		t.Errorf("Failure() after an excused failure of the active hook = %+v, want none", got)
+	}
 	d.enter(backup)
 	d.OnFinished(core.HookFinished{Gen: d.running.Gen, Err: errExit, Excused: true})
 	d.wantState("after an excused failure", nodestatus.ServiceStopped, election.ServiceStopped)

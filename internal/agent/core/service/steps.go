@@ -181,6 +181,7 @@ func (m *Machine) OnFinished(ev core.HookFinished) {
 		m.failures[s.source] = Failure{}
 		m.needsStop[s.source] = false
 		m.harmlessErr = ev.Err.Error()
+	case ev.Excused: // the group is about to leave
 	case hook.IsStop() && !m.needsStop[s.source]: // as with pkill on a standby
 		m.harmlessErr = ev.Err.Error()
 	default:
