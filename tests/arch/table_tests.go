@@ -35,7 +35,7 @@ var testPackages = []packageSpec{
 	{
 		path:    "tests/e2e/readme",
 		layer:   layerTests,
-		purpose: "tests that run the README's commands verbatim",
+		purpose: "tests of the manual's procedures and of the package under systemd",
 	},
 	{
 		path:    "tests/e2e/scenarios",

@@ -21,7 +21,7 @@ const (
 	requestInterval = 10 * time.Millisecond
 	requestTimeout  = 200 * time.Millisecond
 	// maxClientOutage tells a handover, even on a busy machine, from a wait for the timeout of a hook.
-	maxClientOutage = 30 * time.Second
+	maxClientOutage = 15 * time.Second
 )
 
 // A webClient keeps sending HTTP requests to the VIP, each on a new connection.

@@ -56,11 +56,13 @@ func followTutorial(t *testing.T, s *site) {
 	t.Helper()
 	s.follow(t, "tutorial.md", "1. Set up HAProxy")
 	s.follow(t, "tutorial.md", "2. Create the cluster", promise{step: curlVIP, owners: allHosts, example: "n1"})
-	s.makeOwner(t, "n1") // as in the output that the tutorial shows
 	s.follow(t, "tutorial.md", "3. Add a health check and a hook", promise{
 		step:   "all# systemctl reload quorate",
 		owners: allHosts,
 	})
+	if s.waitOwner(t) == "n2" { // the next command would fail, as the tutorial says
+		s.makeOwner(t, "n1")
+	}
 	reset := func() {
 		s.run(t, "n2", "systemctl start haproxy")
 		s.makeOwner(t, "n1")

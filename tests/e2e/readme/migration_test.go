@@ -299,7 +299,8 @@ func (m *migration) checkDaemon(name string) {
 	var status nodestatus.Status
 	eventually.True(m.t, "the daemon on "+name+" reaches all members", 5*time.Second, func() bool {
 		status, _ = h.status()
-		return !slices.ContainsFunc(status.Members, func(s nodestatus.MemberStatus) bool { return !s.Alive })
+		unreachable := func(s nodestatus.MemberStatus) bool { return !s.Alive }
+		return len(status.Members) > 0 && !slices.ContainsFunc(status.Members, unreachable)
 	})
 	if status.LeaseMS != 500 {
 		m.t.Errorf("the daemon on %s has a lease of %v ms, want the 500 ms that the operator set", name, status.LeaseMS)
@@ -335,7 +336,7 @@ func runShadowStep(t *testing.T, hosts map[string]*host, commands []step) {
 	var cmds []*exec.Cmd
 	for _, c := range commands {
 		b := &bytes.Buffer{}
-		cmd := hosts[c.host].Command("sh", "-c", "echo $$ > /run/shadow.main && exec "+c.command)
+		cmd := hosts[c.host].Command("sh", "-c", "echo $$ > /run/shadow.main && exec nice -n -10 "+c.command)
 		cmd.Stdout = b
 		cmd.Stderr = b
 		must.Do(t, cmd.Start())

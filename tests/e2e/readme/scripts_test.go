@@ -29,7 +29,7 @@ var (
 		"test -r /root/.my.cnf",
 		"test -e /tmp/maintenance",
 		"sed -i 's/^#role.*/#role master/' /etc/haproxy/haproxy.cfg",
-		"timeout 2 redis-server --port 81 --dir /run --save ''; test $? = 124",
+		`perl -MIO::Socket -e 'IO::Socket::INET->new(LocalPort => 81, Listen => 1) or exit 1'`,
 		"mount -t tmpfs none /mnt && grep -q ' /mnt ' /proc/1/mounts && umount /mnt",
 		"unshare --mount true",
 		"runuser -u redis -- chage -l redis", // a setgid program, like Postfix's postdrop

@@ -1,14 +1,27 @@
 package bubble
 
 import (
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/admin"
+	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/cluster"
+	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/protocol/feature"
 )
+
+// commandsOf returns the operator commands of a member. They validate a configuration as a witness does,
+// because the simulated hosts have no programs.
+func commandsOf(m *cluster.Member) admin.Commands {
+	return admin.Commands{Node: &admin.Node{Config: &config.Config{Role: fsm.Witness}, Member: m, Agent: m.Agent()}}
+}
+
+// acceptAll is the operator's side of a host that accepts any configuration.
+var acceptAll = admin.PeerHandler{Drills: admin.NewDrills(&admin.Node{Config: &config.Config{Role: fsm.Witness}})}
 
 // TestNewClusterRefusesNoFeature sends commands that need a high format version as soon as a cluster has
 // formed, when its format version is still 0.
@@ -22,16 +35,12 @@ func TestNewClusterRefusesNoFeature(t *testing.T) {
 	}
 	commands := map[string]func(*testing.T, *cluster.Member) error{
 		"apply": func(t *testing.T, m *cluster.Member) error {
-			doc := m.Raft().State().Document
-			doc.Hooks = fsm.Hooks{Active: []string{"/bin/true"}, Timeout: time.Hour, Rerun: fsm.RerunNever}
-			return m.RetryUntilRaised(t.Context(), func() error {
-				_, err := m.Agent().PlanApply(t.Context(), doc, 0, "test")
-				return err
-			})
+			const file = "vips: {web: {addresses: [10.0.0.200/24], hooks: {active: [/bin/true], rerun: never}}}"
+			_, err := commandsOf(m).Apply(t.Context(), api.ApplyRequest{Name: "file", Text: file, DryRun: true}, "root")
+			return err
 		},
 		"vote priority": func(t *testing.T, m *cluster.Member) error {
-			commands := admin.Commands{Node: &admin.Node{Member: m, Agent: m.Agent()}}
-			return commands.SetVotePriority(t.Context(), "n2", fsm.VoteLow)
+			return commandsOf(m).SetVotePriority(t.Context(), "n2", fsm.VoteLow)
 		},
 		"key rotation": func(t *testing.T, m *cluster.Member) error {
 			_, err := m.RotateKey(t.Context())
@@ -43,6 +52,7 @@ func TestNewClusterRefusesNoFeature(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := create(t)
 				c.rekeys = true
+				c.editConfig = func(_ *process, cfg *cluster.Config) { cfg.Operator = acceptAll }
 				for _, h := range c.hosts {
 					h.start()
 				}
@@ -58,4 +68,16 @@ func TestNewClusterRefusesNoFeature(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestRetryUntilRaisedGivesUp(t *testing.T) {
+	withVoters(t, 3, func(c *testCluster) {
+		for refusal, wantWait := range map[error]time.Duration{feature.ErrLevelTooLow: 6 * time.Second, fsm.ErrStale: 0} {
+			start := time.Now()
+			err := c.hosts[0].proc.member.RetryUntilRaised(c.t.Context(), func() error { return refusal })
+			if waited := time.Since(start); !errors.Is(err, refusal) || waited != wantWait {
+				c.t.Errorf("RetryUntilRaised() = %v after %v, want %v after %v", err, waited, refusal, wantWait)
+			}
+		}
+	})
 }
