@@ -33,9 +33,9 @@ func (r *fakeRunner) CutShortExpendable() { r.expendable = min(r.expendable, tim
 // systemd gets no more extensions once they have finished.
 func TestSuperviseStop(t *testing.T) {
 	const (
-		timeoutStopSec = 15 * time.Second
-		long           = 10 * time.Minute
-		never          = time.Hour
+		unitTimeout = 15 * time.Second // TimeoutStopSec
+		long        = 10 * time.Minute
+		never       = time.Hour
 	)
 	for name, tt := range map[string]struct {
 		expendable, essential time.Duration
@@ -55,7 +55,7 @@ func TestSuperviseStop(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 2*long)
 			defer cancel()
 			isHostStopping := func() bool { return time.Since(r.start) >= tt.hostStopsAfter }
-			killAfter := timeoutStopSec
+			killAfter := unitTimeout
 			superviseStop(ctx, r, isHostStopping, func(state string) {
 				var micros int64
 				must.Get(fmt.Sscanf(state, "EXTEND_TIMEOUT_USEC=%d", &micros))(t)
@@ -69,7 +69,7 @@ func TestSuperviseStop(t *testing.T) {
 			if margin := killAfter - tt.wantEnd; margin < 5*time.Second || margin > stopExtension {
 				t.Errorf("%s: systemd kills the daemon %v after the hooks, want 5s to %v", name, margin, stopExtension)
 			}
-			if tt.wantEnd < timeoutStopSec && killAfter != timeoutStopSec {
+			if tt.wantEnd < unitTimeout && killAfter != unitTimeout {
 				t.Errorf("%s: the stop timeout = %v, want no extension", name, killAfter)
 			}
 		})

@@ -13,9 +13,10 @@ func TestReviewOrdering(t *testing.T) {
 	const dropIn = "etc/systemd/system/quorate.service.d/order.conf"
 	root := fstest.MapFS{
 		"run/systemd/system/quorate.service": {Data: []byte("[Unit]\nAfter=network-online.target\n")},
-		dropIn:                               {Data: []byte("[Unit]\r\n#After=db.service\r\nAfter = srv.mount \\\r\n app.service\r\n")},
-		"opt/notify":                         {Data: []byte("#!/bin/sh\nsystemctl stop db; systemctl -q reload 'app' >/dev/null\n")},
-		"opt/other":                          {Data: []byte("#!/bin/sh\n# systemctl stop app\nsystemctl stop db && logger app\nsystemctl start app\n")},
+
+		dropIn:       {Data: []byte("[Unit]\r\n#After=db.service\r\nAfter = srv.mount \\\r\n app.service\r\n")},
+		"opt/notify": {Data: []byte("#!/bin/sh\nsystemctl stop db; systemctl -q reload 'app' >/dev/null\n")},
+		"opt/other":  {Data: []byte("#!/bin/sh\n# systemctl stop app\nsystemctl stop db && logger app\nsystemctl start app\n")},
 	}
 	review := func(doc fsm.Document) []config.Problem { return reviewOrdering(root, doc, loadDaemonUnit(root)) }
 	group := func(h fsm.Hooks) fsm.Document { return fsm.Document{Groups: []fsm.Group{{Name: "web", Hooks: h}}} }
