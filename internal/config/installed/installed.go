@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+	"sync"
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
@@ -16,10 +17,11 @@ import (
 // inspects files with the caller's privileges and executes nothing.
 func Missing(doc fsm.Document) []config.Problem {
 	var p problemList
+	loadSandbox := sync.OnceValue(func() sandbox { return loadDaemonUnit(os.DirFS("/")).sandbox() })
 	for _, a := range doc.Actions() {
 		switch action := a.Does.(type) {
 		case fsm.CommandCheck:
-			p.checkProgram(a.Path, action.Argv)
+			p.checkProgram(a.Path, action.Argv, loadSandbox)
 			p.checkUser(a.Path+".user", action.User)
 		case fsm.HTTPCheck:
 			p.checkCAFile(a.Path+".ca", action.CA)
@@ -34,13 +36,13 @@ func (p *problemList) add(path, text, value, hint string) {
 	*p = append(*p, config.Problem{Path: path, Text: text, Value: value, Hint: hint})
 }
 
-func (p *problemList) checkProgram(path string, argv []string) {
+func (p *problemList) checkProgram(path string, argv []string, loadSandbox func() sandbox) {
 	if len(argv) == 0 {
 		return
 	}
 	info, err := os.Stat(argv[0])
 	switch {
-	case errors.Is(err, fs.ErrPermission) && loadDaemonUnit(os.DirFS("/")).sandbox().hiddenBy(argv[0]) == protectHome:
+	case errors.Is(err, fs.ErrPermission) && loadSandbox().hiddenBy(argv[0]) == protectHome:
 		p.add(path, "cannot access the program: "+errorWithoutPath(err), argv[0],
 			"move it to /usr/local/bin, because the daemon's systemd sandbox hides /root and /home (ProtectHome)")
 	case errors.Is(err, fs.ErrNotExist):

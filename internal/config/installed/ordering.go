@@ -29,7 +29,8 @@ var (
 // reviewOrdering warns about each backup or fault hook that waits for a job of a systemd unit which is
 // ordered before the daemon. It reads the scripts from root.
 func reviewOrdering(root fs.FS, doc fsm.Document, daemon unit) []config.Problem {
-	if len(daemon) == 0 {
+	after := strings.Fields(strings.Join(daemon.values("After"), " "))
+	if len(after) == 0 {
 		return nil
 	}
 	var p problemList
@@ -42,15 +43,14 @@ func reviewOrdering(root fs.FS, doc fsm.Document, daemon unit) []config.Problem 
 		}
 		r := reviewer{problems: &p, key: a.Path}
 		for _, s := range loadSources(root, c.Argv, seen) {
-			r.checkOrdering(s, daemon)
+			r.checkOrdering(s, after)
 		}
 	}
 	return p
 }
 
-// checkOrdering warns if s waits for a job of a unit that the daemon's unit lists in After=.
-func (r *reviewer) checkOrdering(s source, daemon unit) {
-	after := strings.Fields(strings.Join(daemon.values("After"), " "))
+// checkOrdering warns if s waits for a job of a unit in after, the daemon's After= list.
+func (r *reviewer) checkOrdering(s source, after []string) {
 	verbs := jobVerbs
 	if s.file == "" { // a script may serve all states, and start the service only on the owner
 		verbs = append([]string{"start"}, verbs...)
