@@ -257,9 +257,12 @@ func (m *migration) awaitOwners(number int) {
 			if vip == dbVIP {
 				want = owners[1]
 			}
-			replies := probe.TraceBetween(now.Add(-settleTime), now).Replies
-			if got := lab.Owners(replies, 0, now); !slices.Equal(got, []string{want}) || now.Sub(from) < settleTime {
-				return fmt.Errorf("%s is served by %v, want only %s for %v", vip, got, want, settleTime)
+			trace := probe.TraceBetween(now.Add(-settleTime), now)
+			got := lab.Owners(trace.Replies, 0, now)
+			allAnswered := len(trace.Replies) >= len(trace.Requests)
+			if !slices.Equal(got, []string{want}) || !allAnswered || now.Sub(from) < settleTime {
+				return fmt.Errorf("%v replied to %d of %d probes for %s, want only %s to reply to all for %v",
+					got, len(trace.Replies), len(trace.Requests), vip, want, settleTime)
 			}
 		}
 		return nil
