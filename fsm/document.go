@@ -153,6 +153,10 @@ func (g Group) validate(s section, seen seenPaths) {
 		s.addCodedProblem(ProblemVMACWithoutVRRP, "vmac", true, "requires vrrp.id, from which the virtual MAC address "+
 			"is derived (RFC 9568, section 7.3)")
 	}
+	if g.VMAC && g.VRRP.Interface != "" {
+		s.addCodedProblem(ProblemVMACWithAdvertInterface, "vmac", true, "cannot be combined with vrrp.interface, "+
+			"because switches learn the virtual MAC address from the adverts on the VIPs' own link")
+	}
 	if g.UsesBGP() {
 		g.validateRouted(s)
 	}

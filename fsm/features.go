@@ -31,6 +31,7 @@ var gatedSettings = []gatedSetting{
 	{feature.KeepChildren, "uses keep_children",
 		firstCheck(func(c Check) bool { return c.Command != nil && c.Command.KeepChildren })},
 	{feature.PermanentAddresses, "has a permanent address", firstGroup(Group.hasPermanentAddress)},
+	{feature.AdvertInterface, "uses vrrp.interface", firstGroup(func(g Group) bool { return g.VRRP.Interface != "" })},
 }
 
 // checkFeatureLevels rejects a configuration that uses a feature newer than the cluster's format

@@ -149,3 +149,17 @@ func TestLevel9Fixture(t *testing.T) {
 		t.Errorf("snapshot after the log entry:\n got %s\nwant %s", got, snapshot)
 	}
 }
+
+// TestLevel10Fixture checks that a configuration with vrrp.interface stays readable, in a log entry and
+// in a snapshot.
+func TestLevel10Fixture(t *testing.T) {
+	entry, snapshot, _ := bytes.Cut(bytes.TrimSpace(must.Get(os.ReadFile("testdata/level10.txt"))(t)), []byte("\n"))
+	stored := must.Get(DecodeState(snapshot))(t)
+	if got := stored.Document.Groups[0].VRRP.Interface; got != "eth1" {
+		t.Errorf("vrrp.interface in the snapshot = %q, want eth1", got)
+	}
+	replayed := mustApply(t, mustApply(t, formed(t, web), raise(10)), must.Get(DecodeCommand(entry))(t))
+	if got := must.Get(replayed.Encode())(t); !bytes.Equal(got, snapshot) {
+		t.Errorf("snapshot after the log entry:\n got %s\nwant %s", got, snapshot)
+	}
+}

@@ -71,6 +71,8 @@ const (
 	ProblemApartAndTogether       // two groups are both apart and together
 	ProblemPolicyMismatch         // groups that must be together differ in placement or preempt
 	ProblemDuplicate              // any other value that must be unique is repeated
+
+	ProblemVMACWithAdvertInterface // both vmac and vrrp.interface are set
 )
 
 // A section is the position in the configuration that is being validated. All sections report to

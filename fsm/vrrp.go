@@ -31,6 +31,10 @@ type VRRP struct {
 	// group.
 	Unicast   []UnicastPeer
 	Outranked OutrankedPolicy
+	// Interface carries the adverts for all VIPs of the group, which is then one virtual router per
+	// address family. If Interface is empty, each VIP is advertised on its own interface. The field
+	// requires format version 10.
+	Interface string `json:",omitempty"`
 }
 
 // MaxVRRPPassword is the maximum length of a version 2 password in bytes.
@@ -83,6 +87,9 @@ func (o OutrankedPolicy) String() string { return enum.Name(o, "outranked", "yie
 // validate reports problems in the VRRP settings of a group that advertises addrs.
 func (v VRRP) validate(s section, addrs []netip.Addr) {
 	if v.ID == 0 {
+		if v.Interface != "" {
+			s.addProblem("interface", v.Interface, "requires vrrp.id")
+		}
 		return
 	}
 	checkEnum(s, "version", v.Version, 2, 3)

@@ -257,6 +257,10 @@ vips:
       # The virtual router ID (VRID). It must match that of the other VRRP routers. (required; 1 to
       # 255; unique per link and address family)
       id: 51
+      # Send and receive the adverts on this interface, and list the VIPs of all interfaces in them.
+      # A node on which this interface is down cannot hold the group. (not lo; not with vmac;
+      # default: the interface of the VIPs)
+      # interface: eth1
       # The VRRP version. With both, IPv4 adverts are sent and accepted in versions 2 and 3. (2, 3
       # or both; 2 supports only IPv4; both requires an IPv4 VIP; default: 3)
       version: 3

@@ -18,7 +18,7 @@ func (a *Agent) probeAll(effects []core.Effect) {
 		if !ok {
 			continue
 		}
-		perLink := groupByLink(e.Addrs, false)
+		perLink := groupByLink(e.Addrs)
 		r := &probeResult{pendingLinks: len(perLink), event: core.Probed{Group: e.Group, Gen: e.Gen}}
 		for _, l := range perLink {
 			if requestsByLink[l.link] == nil {

@@ -58,7 +58,7 @@ func (l *linkLookups) byName(name string, addr netip.Addr) (string, error) {
 	return primary, err
 }
 
-// resolve finds the interface of each address and starts receiving VRRP adverts there.
+// resolve finds the interfaces of a group and starts receiving its VRRP adverts.
 func (a *Agent) resolve(e core.ResolveLinks, links *linkLookups) {
 	res := core.LinksResolved{Group: e.Group.Name, Gen: e.Gen}
 	for _, p := range e.Group.Addresses {
@@ -85,8 +85,14 @@ func (a *Agent) resolve(e core.ResolveLinks, links *linkLookups) {
 		}
 		res.Addrs = append(res.Addrs, at)
 	}
+	if name := e.Group.VRRP.Interface; name != "" {
+		var err error
+		res.AdvertLink, err = links.byName(name, netip.Addr{})
+		res.Err = errors.Join(res.Err, err)
+	}
 	a.Post(res)
 	if res.Err == nil {
+		e.Group.VRRP.Interface = res.AdvertLink // the speaker does not know alternative names
 		if err := a.cfg.VRRP.WatchAdverts(e.Group, res.Addrs); err != nil {
 			a.warn("serve "+e.Group.Name, "failed to listen for VRRP adverts", "group", e.Group.Name, "error", err)
 		}

@@ -32,15 +32,20 @@ func WithoutAddresses(links []Link, drop func(LinkAddress) bool) []Link {
 // there is exactly one.
 func VIPInterface(g fsm.Group, a netip.Addr, links []Link) string {
 	if named := g.InterfaceOf(a); named != "" {
-		if i := slices.IndexFunc(links, func(l Link) bool { return l.hasName(named) }); i >= 0 {
-			return links[i].Name
-		}
-		return named
+		return primaryName(named, links)
 	}
 	if names := InterfacesFor(a, links); len(names) == 1 {
 		return names[0]
 	}
 	return ""
+}
+
+// primaryName resolves an alternative name of an interface. It returns any other name unchanged.
+func primaryName(name string, links []Link) string {
+	if l, found := slicesx.Find(links, func(l Link) bool { return l.hasName(name) }); found {
+		return l.Name
+	}
+	return name
 }
 
 // RouteInterface returns the interface for a route of group g on this host. If the route names

@@ -22,6 +22,16 @@ var vrrpKeys = &section{path: "vips.NAME.vrrp", keys: []key{
 		doc:          "the virtual router ID (VRID). It must match that of the other VRRP routers",
 	},
 	{
+		name:         "interface",
+		kind:         kindInterface,
+		defaultText:  "the interface of the VIPs",
+		constraints:  "not lo; not with vmac",
+		example:      "eth1",
+		commentedOut: true,
+		doc: "send and receive the adverts on this interface, and list the VIPs of all interfaces in them. A node " +
+			"on which this interface is down cannot hold the group",
+	},
+	{
 		name:        "version",
 		accessor:    versionAccessor,
 		kind:        kindVersion,

@@ -122,6 +122,9 @@ func randomGroup(r *rand.Rand, name string, i int, checks []fsm.Check) fsm.Group
 	if r.IntN(2) == 0 {
 		g.VRRP = randomVRRP(r, i, len(g.Addresses) == 2)
 		g.VMAC = r.IntN(2) == 0
+		if !g.VMAC {
+			g.VRRP.Interface = pick(r, "", "eth3", "null")
+		}
 	}
 	return g
 }

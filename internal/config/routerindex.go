@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"net/netip"
 
 	"github.com/quorate/quorate/fsm"
@@ -62,8 +63,8 @@ func (x *RouterIndex) Add(g fsm.Group) {
 	id := g.VRRP.ID
 	x.names = append(x.names, g.Name)
 	for _, p := range g.Addresses {
-		if g.Interface != "" {
-			setIfAbsent(x.byInterface, interfaceKey{id, g.Interface, p.Addr().Is4()}, i)
+		if iface := advertInterface(g); iface != "" {
+			setIfAbsent(x.byInterface, interfaceKey{id, iface, p.Addr().Is4()}, i)
 			continue
 		}
 		setIfAbsent(x.byNetwork, networkKey{id, p.Masked()}, i)
@@ -78,8 +79,8 @@ func (x *RouterIndex) Add(g fsm.Group) {
 func (x *RouterIndex) Find(id uint8, g fsm.Group) (name string, found bool) {
 	first := len(x.names)
 	for _, p := range g.Addresses {
-		if g.Interface != "" {
-			first = lowerIndex(first, x.byInterface, interfaceKey{id, g.Interface, p.Addr().Is4()})
+		if iface := advertInterface(g); iface != "" {
+			first = lowerIndex(first, x.byInterface, interfaceKey{id, iface, p.Addr().Is4()})
 			continue
 		}
 		first = lowerIndex(first, x.bySupernet, networkKey{id, p.Masked()})
@@ -92,6 +93,9 @@ func (x *RouterIndex) Find(id uint8, g fsm.Group) (name string, found bool) {
 	}
 	return x.names[first], true
 }
+
+// advertInterface returns the interface that the configuration names for the group's adverts, or "".
+func advertInterface(g fsm.Group) string { return cmp.Or(g.VRRP.Interface, g.Interface) }
 
 // lowerIndex returns m[key] if it exists and is less than i, and otherwise i.
 func lowerIndex[K comparable](i int, m map[K]int, key K) int {

@@ -61,6 +61,8 @@ var ruleHints = map[fsm.ProblemCode]ruleHint{
 	fsm.ProblemApartAndTogether: {"", "remove one of the two constraints"},
 	fsm.ProblemPolicyMismatch:   {"", "use the same value in both groups"},
 	fsm.ProblemDuplicate:        {"", "remove one of them"},
+
+	fsm.ProblemVMACWithAdvertInterface: {"vrrp", "remove one of them"},
 }
 
 // checkDocumentRules reports the violations that fsm.Document.AllProblems finds, with file

@@ -125,13 +125,22 @@ func (o Obstacle) expand(text, group string) string {
 
 // Describe returns what a node's report of u means for the group g.
 func Describe(u election.Unfit, g *fsm.Group) string {
-	text := strings.ReplaceAll(Of(u).detail, "{interface}", cmp.Or(g.Interface, "for its VIPs"))
+	name := cmp.Or(g.Interface, "for its VIPs")
+	if g.VRRP.Interface != "" && g.VRRP.Interface != g.Interface && u != election.UnfitCutOff {
+		name = g.VRRP.Interface + " (vrrp.interface) or interface " + name // a report does not say which
+	}
+	text := DescribeOn(u, name)
 	switch {
 	case u != election.UnfitNoDevice:
-	case g.Interface == "":
+	case g.Interface == "" && g.VRRP.Interface == "":
 		return "no interface on that node is in the subnet of the VIPs"
 	case slices.ContainsFunc(g.Addrs(), netip.Addr.Is6):
 		return text + " or has IPv6 disabled"
 	}
 	return text
+}
+
+// DescribeOn is like Describe, for a caller that knows which interface is at fault.
+func DescribeOn(u election.Unfit, iface string) string {
+	return strings.ReplaceAll(Of(u).detail, "{interface}", iface)
 }

@@ -1,17 +1,19 @@
 package core
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
 
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/util/slicesx"
 	"github.com/quorate/quorate/vipctl"
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
 // A VirtualRouter is one VRRP virtual router of a group on this host. A group has one per interface
-// and address family.
+// and address family, or with vrrp.interface one per address family.
 type VirtualRouter struct {
 	// Link is the interface on which adverts are sent and received. With a virtual MAC interface,
 	// Link is the parent interface.
@@ -29,8 +31,9 @@ func VirtualRouters(v fsm.VRRP, addrs []vipctl.Address) ([]VirtualRouter, error)
 next:
 	for _, p := range addrs {
 		addr := p.Prefix.Addr()
+		link := cmp.Or(v.Interface, p.Link)
 		for i := range out {
-			if out[i].Link == p.Link && out[i].Family == vrrpcompat.FamilyOf(addr) {
+			if out[i].Link == link && out[i].Family == vrrpcompat.FamilyOf(addr) {
 				out[i].Addresses = append(out[i].Addresses, addr)
 				continue next
 			}
@@ -39,7 +42,7 @@ next:
 		if err != nil {
 			return nil, fmt.Errorf("virtual router %d: %w", v.ID, err)
 		}
-		out = append(out, VirtualRouter{Link: p.Link, VirtualRouter: r})
+		out = append(out, VirtualRouter{Link: link, VirtualRouter: r})
 	}
 	for i := range out {
 		if err := out[i].Validate(); err != nil {
@@ -82,13 +85,14 @@ func AdvertisesInterval(v fsm.VRRP, from netip.Addr, interval vrrpcompat.Centis)
 func SameVRRP(a, b fsm.VRRP) bool {
 	return a.ID == b.ID && a.Version == b.Version && a.AlsoV2 == b.AlsoV2 && a.Priority == b.Priority &&
 		a.Interval == b.Interval && a.Checksum == b.Checksum && a.Password == b.Password &&
-		a.Outranked == b.Outranked && slices.Equal(a.Unicast, b.Unicast)
+		a.Outranked == b.Outranked && a.Interface == b.Interface && slices.Equal(a.Unicast, b.Unicast)
 }
 
 // RouterAddrs returns the subset of addrs that belongs to the virtual router.
 func RouterAddrs(addrs []vipctl.Address, v VirtualRouter) (out []vipctl.Address) {
+	listed := slicesx.Set(v.Addresses)
 	for _, p := range addrs {
-		if p.Link == v.Link && vrrpcompat.FamilyOf(p.Prefix.Addr()) == v.Family {
+		if listed[p.Prefix.Addr()] {
 			out = append(out, p)
 		}
 	}

@@ -131,6 +131,8 @@ type vrrpPlan struct {
 	IntervalMS float64 `json:"interval_ms"` // the time between advertisements
 	Checksum   string  `json:"checksum"`    // the checksum variant of the advertisements
 	Password   bool    `json:"password"`    // whether version 2 advertisements carry a password
+	// The interface for the advertisements; absent if that is the interface of the VIPs.
+	Interface string `json:"interface,omitempty"`
 	// The unicast peers; empty if advertisements are multicast.
 	Unicast []string `json:"unicast"`
 	VMAC    bool     `json:"vmac"` // whether the VIPs use a virtual MAC address
@@ -237,6 +239,7 @@ func newVRRPPlan(cfg *config.Config, g fsm.Group) *vrrpPlan {
 		Checksum:   g.VRRP.Checksum.String(),
 		Password:   g.VRRP.Password != "",
 		VMAC:       g.VMAC,
+		Interface:  g.VRRP.Interface,
 		Unicast:    slicesx.Map(g.VRRP.Unicast, func(p fsm.UnicastPeer) string { return p.Addr.String() }),
 	}
 	if g.VRRP.AlsoV2 {

@@ -134,6 +134,7 @@ func (v *vrrpPlan) text() string {
 	if v.Password {
 		s += " with a password"
 	}
+	s += humanize.Prefixed(" on ", v.Interface)
 	s += humanize.Prefixed(" to ", humanize.Join(v.Unicast))
 	if v.VMAC {
 		s += fmt.Sprintf(" from the virtual MAC address; client traffic arrives on an interface named qv4-%d-… or "+

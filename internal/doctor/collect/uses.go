@@ -33,6 +33,14 @@ func NewInterfaceResolver(k *kernel.Kernel) InterfaceResolver {
 // BGP use none.
 func InterfaceUses(doc fsm.Document, resolve InterfaceResolver) []InterfaceUse {
 	var out []InterfaceUse
+	useOf := func(name string) *InterfaceUse { // the result is valid until the next call
+		i := slices.IndexFunc(out, func(u InterfaceUse) bool { return u.Interface == name })
+		if i < 0 {
+			i = len(out)
+			out = append(out, InterfaceUse{Interface: name})
+		}
+		return &out[i]
+	}
 	for _, g := range doc.Groups {
 		if g.UsesBGP() {
 			continue // clients reach the group through routers, not on a LAN
@@ -40,12 +48,7 @@ func InterfaceUses(doc fsm.Document, resolve InterfaceResolver) []InterfaceUse {
 		for _, p := range g.Addresses {
 			addr := p.Addr()
 			name := cmp.Or(resolve(g, addr), noInterface)
-			i := slices.IndexFunc(out, func(u InterfaceUse) bool { return u.Interface == name })
-			if i < 0 {
-				i = len(out)
-				out = append(out, InterfaceUse{Interface: name})
-			}
-			u := &out[i]
+			u := useOf(name)
 			u.VIPs = append(u.VIPs, addr)
 			u.Prefixes = append(u.Prefixes, p)
 			if addr.Is4() && p.IsSingleIP() {
@@ -58,12 +61,17 @@ func InterfaceUses(doc fsm.Document, resolve InterfaceResolver) []InterfaceUse {
 				u.Keeping = append(u.Keeping, addr)
 			}
 			u.VMAC = u.VMAC || g.VMAC
-			u.Unicast = u.Unicast || len(g.VRRP.Unicast) > 0
-			if g.VRRP.ID != 0 && len(g.VRRP.Unicast) == 0 {
-				u.Adverts4 = u.Adverts4 || addr.Is4()
-				u.Adverts6 = u.Adverts6 || addr.Is6()
-			}
+			useOf(cmp.Or(g.VRRP.Interface, name)).addAdverts(g.VRRP, addr)
 		}
 	}
 	return out
+}
+
+// addAdverts records that the interface carries the adverts for a VIP, if its group sends any.
+func (u *InterfaceUse) addAdverts(v fsm.VRRP, vip netip.Addr) {
+	u.Unicast = u.Unicast || len(v.Unicast) > 0
+	if v.ID != 0 && len(v.Unicast) == 0 {
+		u.Adverts4 = u.Adverts4 || vip.Is4()
+		u.Adverts6 = u.Adverts6 || vip.Is6()
+	}
 }

@@ -1,6 +1,7 @@
 package diagnose
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"strings"
@@ -274,15 +275,18 @@ func (e hostEvaluator) checkInterface(d doctor.Interface) {
 		state = "the interface is down"
 	case !d.Carrier:
 		state = "the interface has no carrier"
-	case d.NoARP:
+	case d.NoARP && len(d.VIPs) > 0:
 		state = "ARP is disabled (flag NOARP)"
 	}
 	if state != "" {
 		e.addHostFinding(finding.Broken, finding.Device,
-			"%s, needed for %s: %s", d.Name, humanize.JoinTruncated(d.VIPs), state)
+			"%s, needed for %s: %s", d.Name, cmp.Or(humanize.JoinTruncated(d.VIPs), "VRRP adverts"), state)
 		return
 	}
 	e.addHostFinding(finding.OK, finding.Device, "%s is up, MTU %d", d.Name, d.MTU)
+	if len(d.VIPs) == 0 {
+		return // the interface only carries adverts
+	}
 	if mac, err := net.ParseMAC(d.MAC); err == nil && len(mac) != 6 {
 		e.addBlockingSetting(finding.InfiniBand, []string{},
 			"%s is not an Ethernet interface, so takeovers of %s are not announced on it",

@@ -114,7 +114,12 @@ func (e *evaluator) isMigrationPeerClaim(c doctor.Claim) bool {
 			return hasVIP // the group may be on an interface where the router has another MAC address
 		}
 		r := e.migrationPeer(v.Name)
-		return r != nil && r.Active && r.MAC == c.MAC && (hasVIP || slices.Contains(r.Addresses, c.Address))
+		if r == nil || !r.Active {
+			return false
+		}
+		// The router's MAC address is known only on the link of its adverts.
+		mayBeRouter := r.MAC == c.MAC || r.Interface != c.Interface
+		return mayBeRouter && (hasVIP || slices.Contains(r.Addresses, c.Address))
 	})
 }
 

@@ -162,7 +162,7 @@ func (e *evaluator) checkRTTAndClocks(from, to *doctor.Facts, p doctor.PathStats
 // checkSharedLANs checks each LAN that the two nodes should have in common.
 func (e *evaluator) checkSharedLANs(from, to *doctor.Facts) {
 	for _, out := range from.Interfaces {
-		if to.Role == fsm.Member.String() && !slices.ContainsFunc(to.Interfaces, out.SharesLAN) {
+		if to.Role == fsm.Member.String() && len(out.VIPs) > 0 && !slices.ContainsFunc(to.Interfaces, out.SharesLAN) {
 			e.expectLANChecks(out, out) // the receiver does not know these VIPs yet
 		}
 		for _, in := range to.Interfaces {

@@ -98,6 +98,11 @@ const (
 	SingleVoter Gate = 9
 )
 
+// Level 10.
+const (
+	AdvertInterface Gate = 10 // vrrp.interface
+)
+
 // In reports whether a cluster or a node at the given level has the feature.
 func (g Gate) In(level uint8) bool {
 	if level == 2 || level == 3 { // never released, and equivalent to level 4

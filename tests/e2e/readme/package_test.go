@@ -74,19 +74,20 @@ func (s *site) install(t *testing.T) {
 	s.run(t, "all", "dpkg -i quorate_*_amd64.deb")
 }
 
-// TestRollingUpgrade follows the upgrade guide from the package of the last release, which has the
-// current format version, so that a downgrade remains possible afterwards.
+// TestRollingUpgrade follows the upgrade guide from the package of the last release. It first upgrades
+// and downgrades n1 alone, because the last upgrade raises the format version.
 func TestRollingUpgrade(t *testing.T) {
 	s := newSite(t, 3, buildReleasedPackage)
 	s.installRelease(t)
 	s.formCluster(t)
+	s.run(t, "n1", "dpkg -i quorate_NEW_amd64.deb && quorate status --wait 2m")
+	s.follow(t, "upgrade.md", "Downgrade", promise{step: waitOnN1, owners: allHosts})
+	s.run(t, "n1", runsInstalledProgram("quorate"))
 	s.followRepeatable(t, "upgrade.md", "Rolling upgrade", func() { s.makeOwner(t, "n1") },
 		promise{step: "n1# dpkg -i quorate_NEW_amd64.deb", owners: notN1},
 		promise{step: "n2# dpkg -i quorate_NEW_amd64.deb", owners: notN2},
 		promise{step: "n3# dpkg -i quorate_NEW_amd64.deb", owners: notN3})
 	s.run(t, "all", runsInstalledProgram("quorate"))
-	s.follow(t, "upgrade.md", "Downgrade", promise{step: waitOnN1, owners: allHosts})
-	s.run(t, "n1", runsInstalledProgram("quorate"))
 	s.waitHealthy(t, 3)
 }
 

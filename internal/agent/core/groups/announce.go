@@ -12,7 +12,7 @@ func (g *group) announce(trigger announce.Trigger) { g.announcers.Announce(g.ann
 
 // announceView returns the group's state in the form that the announcers need.
 func (g *group) announceView() announce.View {
-	advert := g.def.VRRP
+	advert := g.resolved.vrrpSettings()
 	advert.Priority = uint8(g.vrrp.advertPriority())
 	return announce.View{
 		Shared: g.shared,

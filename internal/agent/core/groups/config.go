@@ -77,6 +77,7 @@ func (g *group) changeAddresses(def fsm.Group) {
 		}
 	}
 	g.resolved.invalidate()
+	g.resolved.beforeRedefinition(&def)
 	*g.def = def
 	if g.lifecycle.isOpen() {
 		routesChanged := g.installed.syncRoutesAndRules(g.installed.bound)
@@ -92,6 +93,7 @@ func (g *group) changeAddresses(def fsm.Group) {
 func (g *group) updateDefinition(def fsm.Group) {
 	same := core.SameVRRP(g.def.VRRP, def.VRRP) && g.def.Preempt == def.Preempt &&
 		slices.Equal(g.def.VRRPAddrs(), def.VRRPAddrs())
+	g.resolved.beforeRedefinition(&def)
 	*g.def = def
 	if g.lifecycle.isOpen() {
 		if changed := g.installed.syncRoutesAndRules(g.change.servedAddrs()); changed {
@@ -102,7 +104,7 @@ func (g *group) updateDefinition(def fsm.Group) {
 		return
 	}
 	if g.resolved.known {
-		g.routerView().Configure(g.resolved.addrs)
+		g.routerView().Configure(g.resolved.vrrpSettings(), g.resolved.addrs)
 	}
 	g.resolved.request()
 }

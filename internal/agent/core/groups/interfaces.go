@@ -97,7 +97,7 @@ func (gs *Groups) onResolved(ev core.LinksResolved) {
 	}
 	g.resolved.onFound(ev)
 	oldRouters := g.vrrp.Routers
-	g.routerView().Configure(g.resolved.addrs)
+	g.routerView().Configure(g.resolved.vrrpSettings(), g.resolved.addrs)
 	if g.lifecycle.isOpen() {
 		g.change.planJoin(oldRouters)
 	}

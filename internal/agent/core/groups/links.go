@@ -1,6 +1,7 @@
 package groups
 
 import (
+	"cmp"
 	"net/netip"
 	"slices"
 
@@ -24,6 +25,9 @@ type linkResolution struct {
 	minGen uint64
 	// Why the interface lookup failed, even if the VIP stayed on its current interface.
 	err string
+	// advertLink is the kernel's name for vrrp.interface. It is empty if the group lacks that key, and
+	// until the configured name has been looked up.
+	advertLink string
 }
 
 // accepts reports whether the result of a lookup should be used. The result of the latest request
@@ -66,6 +70,7 @@ func (r *linkResolution) onFailed(ev core.LinksResolved) {
 func (r *linkResolution) onFound(ev core.LinksResolved) {
 	r.minGen = ev.Gen
 	r.addrs = ev.Addrs
+	r.advertLink = ev.AdvertLink
 	r.known = true
 	r.pending = false
 	r.err = ""
@@ -84,18 +89,32 @@ func (r *linkResolution) invalidate() {
 	r.minGen = 0
 }
 
-// usesLink reports whether the group's addresses resolve to the interface, are configured for it,
-// or the group tracks it. The configured name may differ from the kernel's name for the interface.
+// beforeRedefinition must be called before def replaces the group's definition.
+func (r *linkResolution) beforeRedefinition(def *fsm.Group) {
+	if def.VRRP.Interface != r.def.VRRP.Interface {
+		r.advertLink = ""
+	}
+}
+
+// vrrpSettings returns the group's VRRP settings, with the kernel's name for their interface.
+func (r *linkResolution) vrrpSettings() fsm.VRRP {
+	v := r.def.VRRP
+	v.Interface = cmp.Or(r.advertLink, v.Interface)
+	return v
+}
+
+// usesLink reports whether the group's addresses or adverts resolve to the interface, are configured
+// for it, or the group tracks it. The configured name may differ from the kernel's name.
 func (r *linkResolution) usesLink(link string) bool {
 	return slices.ContainsFunc(r.addrs, func(p vipctl.Address) bool { return p.Link == link }) ||
-		r.configuresLink(link) ||
+		r.advertLink == link || r.configuresLink(link) ||
 		slices.ContainsFunc(r.def.TrackInterfaces, func(t fsm.TrackedInterface) bool { return t.Interface == link })
 }
 
 // configuresLink reports whether the cluster configuration names the interface for one of the
-// group's addresses.
+// group's addresses, or for its adverts.
 func (r *linkResolution) configuresLink(link string) bool {
-	return slices.ContainsFunc(r.def.Addresses, func(p netip.Prefix) bool {
+	return r.def.VRRP.Interface == link || slices.ContainsFunc(r.def.Addresses, func(p netip.Prefix) bool {
 		return r.def.InterfaceOf(p.Addr()) == link
 	})
 }
@@ -107,6 +126,10 @@ func (r *linkResolution) firstDownLink() string {
 		if down, _ := r.groups.ports.IsDown(p.Link); down {
 			return p.Link
 		}
+	}
+	// An owner that can neither send nor receive adverts would serve beside an external router.
+	if down, _ := r.groups.ports.IsDown(r.advertLink); down {
+		return r.advertLink
 	}
 	return ""
 }

@@ -66,16 +66,16 @@ type Group interface {
 	OnExternalAdvert(at []vipctl.Address)
 }
 
-// Configure builds the virtual routers for a group with the given addresses. Unchanged virtual
-// routers keep their state.
-func (v View) Configure(addrs []vipctl.Address) {
+// Configure builds the virtual routers for a group with the given settings and addresses, both with
+// the kernel's names for their interfaces. Unchanged virtual routers keep their state.
+func (v View) Configure(settings fsm.VRRP, addrs []vipctl.Address) {
 	old := v.Routers
 	prevDef := v.builtFor
 	v.Routers = nil
 	v.builtFor = *v.Def
 	v.Err = ""
 	addrs = core.AdvertisedAddrs(*v.Def, addrs)
-	virtuals, err := core.VirtualRouters(v.Def.VRRP, addrs)
+	virtuals, err := core.VirtualRouters(settings, addrs)
 	sameSettings := core.SameVRRP(prevDef.VRRP, v.Def.VRRP) && prevDef.Preempt == v.Def.Preempt
 	for _, virtual := range virtuals {
 		prev, _ := slicesx.Find(old, func(vr *VRouter) bool {
