@@ -145,6 +145,7 @@ func (g *group) advanceOpen(reason string, wants bool) {
 	}
 	if g.lifecycle.phase == active {
 		g.advanceAddressChange()
+		g.defendClaimedVIPs()
 		g.announce(announce.OnTick)
 	}
 	g.lease.wakeForExtension()

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/agent/core/vrouter"
 	"github.com/quorate/quorate/vipctl"
@@ -79,6 +80,12 @@ func (r *groupRouters) blockReason() string {
 		return reason
 	}
 	return r.readOnlyView().BlockReason(r.conflict.isFree)
+}
+
+// canYield reports whether another router's advert can make this node give up the group.
+func (r *groupRouters) canYield() bool {
+	yieldsItself := r.def.VRRP.ID != 0 && r.def.VRRP.Outranked != fsm.OutrankedHold
+	return yieldsItself || slices.ContainsFunc(r.advertisers, (*groupRouters).canYield)
 }
 
 // addrsToProbe returns those of the addresses that need a conflict probe.
