@@ -367,6 +367,11 @@ var mutants = []mutant{
 		body: `return nil, ""`,
 		test: "./tests/sim TestStories/companion-yields-with-its-group",
 	},
+	{
+		rule: "companion-needs-vacancy",
+		body: `return w.series.count > 0`,
+		test: "./tests/sim TestStories/companion-serves-vacant-vips",
+	},
 
 	// At most one cluster with the same name.
 	{rule: "bootstrap-needs-all-known-nodes", body: `return nil`, test: "./election TestDecideFormation"},

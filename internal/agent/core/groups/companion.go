@@ -10,6 +10,9 @@ import (
 // `together`. The importer creates one for those VIPs of a keepalived instance that cannot be in the
 // instance's own group. No advert names a companion's VIPs, but an external router that holds the
 // advertiser's VIPs holds them too. A companion therefore yields with its advertisers.
+//
+// A hand-written file can have the same shape although no router knows the companion's VIPs. Only the
+// LAN can tell the two apart; see vacancy.go.
 
 // updateCompanions sets the advertisers and companions of all groups from the cluster configuration.
 func (gs *Groups) updateCompanions() {
@@ -38,17 +41,38 @@ func (r *groupRouters) setAdvertisers(advertisers []*groupRouters) { r.advertise
 //quorate:rule companion-yields-with-advertiser
 func (r *groupRouters) blockingAdvertiser() (advertiser *groupRouters, reason string) {
 	for _, a := range r.advertisers {
-		reason := a.readOnlyView().BlockReason(r.conflict.isFree)
-		if reason != "" && reason != nodestatus.ReasonNoRouter {
+		reason := r.blockReasonOf(a)
+		isRefuted := reason == nodestatus.ReasonOutranked && r.vacancy.isConfirmed()
+		if reason != "" && !isRefuted {
 			return a, reason
-		}
-		// A router with a lower priority also stays Active until the advertiser takes over from it.
-		isTakingOver := a.lifecycle.phase == binding || a.lifecycle.phase == active
-		if r.isOwner() && !isTakingOver && r.shared.Now < a.ExternalActiveUntil() {
-			return a, nodestatus.ReasonOutranked
 		}
 	}
 	return nil, ""
+}
+
+// blockReasonOf returns why an external router of the advertiser a may be holding the companion's VIPs,
+// or "".
+func (r *groupRouters) blockReasonOf(a *groupRouters) string {
+	reason := a.readOnlyView().BlockReason(r.conflict.isFree)
+	if reason != "" && reason != nodestatus.ReasonNoRouter {
+		return reason
+	}
+	// A router with a lower priority also stays Active until the advertiser takes over from it.
+	isTakingOver := a.lifecycle.phase == binding || a.lifecycle.phase == active
+	if r.isOwner() && !isTakingOver && r.shared.Now < a.ExternalActiveUntil() {
+		return nodestatus.ReasonOutranked
+	}
+	return ""
+}
+
+// countYieldedAdvertisers returns how many of the companion's advertisers an external router holds.
+func (r *groupRouters) countYieldedAdvertisers() (n int) {
+	for _, a := range r.advertisers {
+		if r.blockReasonOf(a) == nodestatus.ReasonOutranked {
+			n++
+		}
+	}
+	return n
 }
 
 // advertiserProblem describes why the companion yields to an external router, or returns "" if it
@@ -61,17 +85,21 @@ func (r *groupRouters) advertiserProblem() string {
 	return "yields together with " + a.name + ", which a VRRP router outside the cluster holds"
 }
 
-// advertiserHasSeenExternal reports whether an external router has advertised the VIPs of one of
-// the companion's advertisers. A host that uses the companion's VIPs is then no address conflict.
-func (r *groupRouters) advertiserHasSeenExternal() bool {
-	return slices.ContainsFunc(r.advertisers, func(a *groupRouters) bool { return a.HasSeenExternal() })
+// takesOverFromRouter reports whether a companion that opened now would take over from an external
+// router of one of its advertisers. A host that still uses its VIPs is then no address conflict.
+func (r *groupRouters) takesOverFromRouter() bool {
+	wasJustActive := func(a *groupRouters) bool { return a.WasExternalJustActive(r.shared.Now) }
+	return !r.vacancy.isConfirmed() && slices.ContainsFunc(r.advertisers, wasJustActive)
 }
 
-// wakeCompanions schedules those companions of an advertiser that must close, or may open.
+// wakeCompanions schedules those companions of an advertiser that must close, may open, or must
+// restart their probes.
 func (g *group) wakeCompanions() {
 	for _, c := range g.companions {
 		isBlocked := c.vrrp.blockReason() != ""
-		if isBlocked && c.lifecycle.isOpen() || !isBlocked && c.lifecycle.phase == waiting {
+		mustClose := isBlocked && c.lifecycle.isOpen()
+		mayOpen := !isBlocked && c.lifecycle.phase == waiting
+		if mustClose || mayOpen || c.vacancy.yielded != c.vrrp.countYieldedAdvertisers() {
 			c.MarkDirty()
 		}
 	}

@@ -14,7 +14,10 @@ import (
 
 const companionName = "excluded" // sorts before its advertiser, web
 
-var keepalivedAddr = netip.MustParseAddr("10.0.0.99")
+var (
+	keepalivedAddr = netip.MustParseAddr("10.0.0.99")
+	companionVIP   = netip.MustParseAddr("10.0.0.201")
+)
 
 // newCompanionOwner returns a node that has just started, and is assigned the given groups out of
 // web and its companion.
@@ -23,7 +26,7 @@ func newCompanionOwner(t *testing.T, change func(web, companion *fsm.Group), own
 	doc := coretest.Document()
 	companion := doc.Groups[0]
 	companion.Name = companionName
-	companion.Addresses = []netip.Prefix{netip.MustParsePrefix("10.0.0.201/24")}
+	companion.Addresses = []netip.Prefix{netip.PrefixFrom(companionVIP, 24)}
 	companion.VRRP = fsm.VRRP{}
 	companion.Together = []string{"web"}
 	doc.Groups = []fsm.Group{companion, doc.Groups[0]}
@@ -47,15 +50,13 @@ func wantCompanionState(t *testing.T, s *coretest.SingleNode, when string, want 
 	}
 }
 
-// keepalived holds the companion's VIPs, so a probe would report a conflict. The companion must
-// wait without one, and open as soon as the cluster outranks keepalived.
+// keepalived holds the companion's VIPs, and answers probes for them. The companion must
+// wait without reporting a conflict, and open as soon as the cluster outranks keepalived.
 func TestCompanionStartsBesideRouter(t *testing.T) {
 	s := newCompanionOwner(t, nil, "web", companionName)
+	s.InUse = companionVIP
 	s.Advance(900 * time.Millisecond)
-	for range 5 {
-		s.ReceiveAdvert(keepalivedAddr, 255)
-		s.Advance(time.Second)
-	}
+	advanceOutranked(s, 10)
 	if n := len(coretest.Installs(s.Emitted)); n > 0 {
 		t.Errorf("got %d installs while an external router holds web, want none", n)
 	}
@@ -63,9 +64,99 @@ func TestCompanionStartsBesideRouter(t *testing.T) {
 	s.ReceiveAdvert(keepalivedAddr, 100)
 	s.Advance(2100 * time.Millisecond)
 	wantCompanionState(t, s, "after the router's claim has expired", nodestatus.GroupActive)
-	if got := coretest.Effects[core.Probe](s.Emitted); len(got) > 0 {
-		t.Errorf("probes = %v, want none for the VIPs of a known router", got)
+}
+
+// advanceOutranked advances time while an external router holds web.
+func advanceOutranked(s *coretest.SingleNode, seconds int) {
+	for range seconds {
+		s.ReceiveAdvert(keepalivedAddr, 255)
+		s.Advance(time.Second)
 	}
+}
+
+func newActiveCompanion(t *testing.T) *coretest.SingleNode {
+	t.Helper()
+	s := newCompanionOwner(t, nil, "web", companionName)
+	s.Advance(3 * time.Second)
+	wantCompanionState(t, s, "without an external router", nodestatus.GroupActive)
+	return s
+}
+
+func claimCompanionVIP(s *coretest.SingleNode) {
+	s.Step(core.AddressClaimed{Link: "eth0", Addr: companionVIP, MAC: coretest.OtherMAC, Count: 1})
+}
+
+// A router that does not know the companion's VIP must not keep it down, each time that it takes web.
+func TestCompanionServesVacantVIPs(t *testing.T) {
+	s := newActiveCompanion(t)
+	for range 2 {
+		advanceOutranked(s, 5)
+		wantCompanionState(t, s, "5 s after the router took web", nodestatus.GroupYielded)
+		advanceOutranked(s, 2)
+		wantCompanionState(t, s, "7 s after the router took web", nodestatus.GroupActive)
+		s.Advance(4 * time.Second)
+		probes := coretest.Effects[core.Probe](s.EffectsDuring(func() { s.Advance(3 * time.Second) }))
+		if len(probes) > 0 {
+			t.Errorf("got %d probes after the router has gone, want none", len(probes))
+		}
+	}
+}
+
+// One sign of another host keeps the companion down, even if all other probes are lost.
+func TestCompanionWithLostProbes(t *testing.T) {
+	answerOnce := func(s *coretest.SingleNode) {
+		s.InUse = companionVIP
+		advanceOutranked(s, 1)
+		s.InUse = netip.Addr{}
+	}
+	for name, tt := range map[string]struct {
+		silentSeconds int
+		evidence      func(*coretest.SingleNode)
+	}{
+		"claim before the first advert": {0, claimCompanionVIP},
+		"answer to the first probe":     {0, answerOnce},
+		"answer to the last probe":      {5, answerOnce},
+		"answer while serving":          {10, answerOnce},
+		"claim while serving":           {10, claimCompanionVIP},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newActiveCompanion(t)
+			advanceOutranked(s, tt.silentSeconds)
+			tt.evidence(s)
+			for range 10 {
+				advanceOutranked(s, 1)
+				wantCompanionState(t, s, "after the sign of another host", nodestatus.GroupYielded)
+			}
+			s.Advance(3 * time.Second)
+			wantCompanionState(t, s, "after the router has gone", nodestatus.GroupActive)
+		})
+	}
+}
+
+// Without the lease, the host that claims a VIP can be another node of the cluster.
+func TestCompanionIgnoresClaimsWithoutLease(t *testing.T) {
+	s := newCompanionOwner(t, nil, "web")
+	s.Advance(2 * time.Second)
+	s.InUse = companionVIP
+	advanceOutranked(s, 3)
+	claimCompanionVIP(s)
+	s.InUse = netip.Addr{}
+	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: companionName, Owner: s.Self.ID, Reason: fsm.ReasonFirstOwner}})
+	advanceOutranked(s, 7)
+	wantCompanionState(t, s, "7 s after its assignment", nodestatus.GroupActive)
+}
+
+func TestCompanionProbesLongAfterAdvert(t *testing.T) {
+	s := newCompanionOwner(t, nil, "web")
+	s.Advance(2 * time.Second)
+	advanceOutranked(s, 1)
+	s.Advance(10 * time.Second)
+	s.InUse = companionVIP
+	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: companionName, Owner: s.Self.ID, Reason: fsm.ReasonFirstOwner}})
+	s.Advance(time.Second)
+	wantCompanionState(t, s, "while an unknown host uses its VIP", nodestatus.GroupFault)
+	advanceOutranked(s, 2)
+	wantCompanionState(t, s, "after that host has turned out to be the router", nodestatus.GroupYielded)
 }
 
 func TestCompanionOfActiveGroup(t *testing.T) {

@@ -70,6 +70,7 @@ func (g *group) changeAddresses(def fsm.Group) {
 	} else {
 		g.closeGroup(fsm.ReasonConfigChanged.String())
 		g.conflict.requireProbe()
+		g.vacancy.reset()
 		g.vrrp.discardRouters()
 		// The running conflict probe checks the group's old addresses, not the new ones.
 		if g.lifecycle.phase == probing {

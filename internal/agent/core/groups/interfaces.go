@@ -94,6 +94,7 @@ func (gs *Groups) onResolved(ev core.LinksResolved) {
 		g.closeGroup("device-changed")
 		// The new interface may lead to another LAN, where the address may be in use.
 		g.conflict.requireProbe()
+		g.vacancy.reset()
 	}
 	g.resolved.onFound(ev)
 	oldRouters := g.vrrp.Routers

@@ -25,6 +25,7 @@ import (
 func (g *group) advance() {
 	g.ownerChecks.update()
 	g.backoff.update(g.unowned.isRunning())
+	g.watchVacancy()
 	reason, wants := g.shouldHold()
 	if g.shared.Standalone {
 		g.routerView().SetRunning(wants)

@@ -15,6 +15,7 @@ import (
 type groupRouters struct {
 	*groupEnv
 	conflict *conflictWatch
+	vacancy  *vacancyWatch
 	health   *groupHealth
 
 	vrouter.Set
@@ -93,7 +94,7 @@ func (r *groupRouters) addrsToProbe(addrs []vipctl.Address) []vipctl.Address {
 	if r.def.UsesBGP() {
 		return nil // a group announced by BGP has no LAN to probe
 	}
-	if r.advertiserHasSeenExternal() {
+	if r.takesOverFromRouter() {
 		return nil
 	}
 	return r.AddrsToProbe(r.def, addrs)

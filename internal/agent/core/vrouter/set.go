@@ -62,7 +62,7 @@ type Group interface {
 	Reannounce(at []vipctl.Address)
 	AdvertiseNow(at []vipctl.Address)
 	Resign(at []vipctl.Address)
-	// OnExternalAdvert notifies the group that an external router advertises the given addresses.
+	// OnExternalAdvert notifies the group that an external router has begun to advertise the addresses.
 	OnExternalAdvert(at []vipctl.Address)
 }
 
@@ -189,8 +189,9 @@ func (v View) HandleAdvert(ev core.AdvertReceived) {
 		}
 		v.ExternalAdvertAt = v.Shared.Now
 		v.Ports.ClusterSources.recordExternal(v.Shared, advert.From)
+		wasSilent := !vr.wasJustActive(v.Shared.Now)
 		vr.recordExternalAdvert(v.Shared.Now, advert)
-		if !vr.ExternalSeen && advert.Priority != vrrpcompat.PriorityRelease {
+		if wasSilent && advert.Priority != vrrpcompat.PriorityRelease {
 			vr.ExternalSeen = true
 			v.OnExternalAdvert(vr.Addrs)
 		}
@@ -315,9 +316,10 @@ func (s *Set) AddrsToProbe(def *fsm.Group, addrs []vipctl.Address) []vipctl.Addr
 	})
 }
 
-// HasSeenExternal reports whether an external router has advertised any of the group's VIPs.
-func (s *Set) HasSeenExternal() bool {
-	return slices.ContainsFunc(s.Routers, func(vr *VRouter) bool { return vr.ExternalSeen })
+// WasExternalJustActive reports whether an external router is Active for any of the group's virtual
+// routers, or was so recently that this node would be taking over from it.
+func (s *Set) WasExternalJustActive(now election.Instant) bool {
+	return slices.ContainsFunc(s.Routers, func(vr *VRouter) bool { return vr.wasJustActive(now) })
 }
 
 // ExternalActiveUntil returns until when an external router counts as Active for any of the group's

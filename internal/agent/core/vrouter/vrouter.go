@@ -39,6 +39,17 @@ type externalRecord struct {
 	// Until when an external router of any priority counts as Active; see recordExternalAdvert.
 	externalActiveUntil election.Instant
 	lastExternal        sentAdvert // the latest advert with a priority other than 0
+	lastExternalAt      election.Instant
+}
+
+// justActiveIntervals is for how many of its intervals after its last advert a router counts as having
+// just been Active. A backup takes over after at most four.
+const justActiveIntervals = 5
+
+// wasJustActive reports whether an external router is Active, or was so recently that a takeover now
+// is a takeover from that router.
+func (r *externalRecord) wasJustActive(now election.Instant) bool {
+	return now.Sub(r.lastExternalAt) < justActiveIntervals*r.lastExternal.Interval.Duration()
 }
 
 // Step passes an event to the virtual router's state machine (a Gate or a Router), and returns the
@@ -58,6 +69,7 @@ func (vr *VRouter) recordExternalAdvert(now election.Instant, a sentAdvert) {
 		return
 	}
 	vr.lastExternal = a
+	vr.lastExternalAt = now
 	vr.externalActiveUntil = now.Add(a.Interval.Duration() * 5 / 2)
 }
 
