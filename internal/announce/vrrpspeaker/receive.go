@@ -186,12 +186,18 @@ func (s *Speaker) countResult(res packetResult) {
 	c.last.advert = vrrpcompat.Advert{}
 }
 
-// learnChecksum records which variant of the VRRP checksum an external router uses. Adverts from
-// the cluster's other nodes are ignored, because those nodes only copy the variant from external
-// routers too. The caller must hold s.mu.
+// learnChecksum records which variant of the VRRP checksum an external router uses. A backup router is
+// silent, so a node that has restarted can learn the variant only from the owner. The caller must hold
+// s.mu.
 func (s *Speaker) learnChecksum(r *virtualRouter, res *packetResult) {
 	isV3OverIPv4 := res.advert.Version == vrrpcompat.V3 && res.key.family == vrrpcompat.IPv4
-	if r.vrrp.Checksum != fsm.ChecksumAuto || !isV3OverIPv4 || s.clusterSources[res.from] {
+	if r.vrrp.Checksum != fsm.ChecksumAuto || !isV3OverIPv4 {
+		return
+	}
+	if s.clusterSources[res.from] {
+		if len(r.peers) == 0 { // a unicast advert says nothing about the variant for other peers
+			r.ownerChecksum = res.checksum
+		}
 		return
 	}
 	if d := r.detector(res.from); d != nil {

@@ -5,6 +5,7 @@
 package vrrpspeaker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -98,7 +99,9 @@ type virtualRouter struct {
 	peers []wire.Peer
 	// Keyed by peer; the zero Addr denotes the multicast group.
 	detectors map[netip.Addr]*vrrpcompat.ChecksumDetector
-	limiter   advertLimiter
+	// The checksum variant in the latest multicast advert of another node of the cluster, or zero.
+	ownerChecksum vrrpcompat.Checksum
+	limiter       advertLimiter
 }
 
 // New returns a Speaker, which receives nothing until WatchAdverts and Run are called. The caller
@@ -193,6 +196,7 @@ func (s *Speaker) replaceRouters(g fsm.Group, routers []core.VirtualRouter) (lis
 		r := newVirtualRouter(g, v.VirtualRouter)
 		if prev := old[key]; prev != nil && slices.Equal(prev.peers, r.peers) {
 			r.detectors = prev.detectors
+			r.ownerChecksum = prev.ownerChecksum
 			r.limiter = prev.limiter
 		}
 		s.routers[key] = r
@@ -254,8 +258,8 @@ func unicastPeers(v fsm.VRRP, family vrrpcompat.Family) []wire.Peer {
 }
 
 // SetClusterSources sets the source addresses from which the cluster's other nodes send adverts,
-// replacing the previous list. Adverts from these addresses are ignored when detecting which VRRP
-// checksum variant other routers use.
+// replacing the previous list. The checksum variant of an external router takes precedence over that of
+// adverts from these addresses.
 func (s *Speaker) SetClusterSources(from []netip.Addr) {
 	set := make(map[netip.Addr]bool, len(from))
 	for _, a := range from {
@@ -352,20 +356,26 @@ func (s *Speaker) checksumFor(key routerKey, v fsm.VRRP, to netip.Addr) vrrpcomp
 	if cur := s.routers[key]; cur != nil {
 		r.peers = cur.peers
 		r.detectors = cur.detectors
+		r.ownerChecksum = cur.ownerChecksum
 	}
 	return r.checksumFor(to)
 }
 
 // checksumFor returns the checksum variant for adverts to the given address: the configured one or,
-// with checksum auto, the learned one. Until a variant is learned, keepalived's default is used.
+// with checksum auto, the one learned from an external router, or else from the previous owner. Until a
+// variant is learned, keepalived's default is used.
 func (r *virtualRouter) checksumFor(to netip.Addr) vrrpcompat.Checksum {
 	if r.vrrp.Checksum == fsm.ChecksumPlain {
 		return vrrpcompat.ChecksumPlain
 	}
-	if d := r.detector(to); d != nil && r.vrrp.Checksum == fsm.ChecksumAuto {
+	d := r.detector(to)
+	if d == nil || r.vrrp.Checksum != fsm.ChecksumAuto {
+		return vrrpcompat.ChecksumPseudoHeader
+	}
+	if _, hasLearned := d.Source(); hasLearned {
 		return d.Variant()
 	}
-	return vrrpcompat.ChecksumPseudoHeader
+	return cmp.Or(r.ownerChecksum, vrrpcompat.ChecksumPseudoHeader)
 }
 
 // detector returns the checksum detector for an external router. With unicast, it returns nil if

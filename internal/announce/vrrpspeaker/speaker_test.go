@@ -272,11 +272,15 @@ func TestSpeakerLearnsChecksum(t *testing.T) {
 
 	node := netip.MustParseAddr("10.0.0.2")
 	st.SetClusterSources([]netip.Addr{node})
-	st.multicast(node, externalAdvert(func(*vrrpcompat.Advert) {}), vrrpcompat.ChecksumPlain)
-	if variant() != vrrpcompat.ChecksumPseudoHeader {
-		t.Errorf("checksum variant after a plain advert from a cluster node = %v, want pseudo-header", variant())
+	for _, sum := range []vrrpcompat.Checksum{vrrpcompat.ChecksumPlain, vrrpcompat.ChecksumPseudoHeader} {
+		st.multicast(node, externalAdvert(func(*vrrpcompat.Advert) {}), sum)
+		if variant() != sum {
+			t.Errorf("checksum variant after an advert from the owner = %v, want the owner's, %v", variant(), sum)
+		}
 	}
+	// An external router's variant takes precedence over the owner's.
 	st.multicast(external, externalAdvert(func(*vrrpcompat.Advert) {}), vrrpcompat.ChecksumPlain)
+	st.multicast(node, externalAdvert(func(*vrrpcompat.Advert) {}), vrrpcompat.ChecksumPseudoHeader)
 	if variant() != vrrpcompat.ChecksumPlain || !strings.Contains(st.log.String(), "checksum=plain of=10.0.0.9") {
 		t.Errorf("after a plain advert from 10.0.0.9: variant = %v, log = %q; want plain, and the switch logged",
 			variant(), st.log.String())

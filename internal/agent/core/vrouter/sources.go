@@ -8,7 +8,7 @@ import (
 )
 
 // ClusterSources tells the VRRP speaker which addresses belong to the daemons of the other nodes.
-// The speaker learns the checksum variant only from other addresses, and shows only those as
+// The speaker prefers the checksum variant of other addresses, and shows only those as
 // external routers. Whether this node yields is decided for each advert; see isOwnAdvert.
 type ClusterSources struct {
 	listed []netip.Addr // the speaker's current list, sorted
