@@ -10,6 +10,7 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/announce/vrrpspeaker"
 	"github.com/quorate/quorate/internal/api"
+	"github.com/quorate/quorate/internal/clock"
 	"github.com/quorate/quorate/internal/cluster"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/host"
@@ -141,6 +142,7 @@ func (n *liveNode) onAddressGone(a kernel.AddressGone) {
 // describeLAN adds the observations of the LAN to a status.
 func (n *liveNode) describeLAN(s *nodestatus.Status) {
 	s.VRRPReceived = n.speaker.Counts()
+	n.speaker.ExplainClaims(clock.Now(), s.VIPs)
 	s.Neighbours = n.lan.NeighbourCount()
 	n.lan.AnnotateStatus(s)
 }

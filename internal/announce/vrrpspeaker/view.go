@@ -43,24 +43,31 @@ func (s *Speaker) View(now election.Instant, groups ...nodestatus.VIPStatus) api
 	for _, n := range s.neighbours.Neighbours(now) {
 		out := viewNeighbour(now, n)
 		for _, key := range keys {
-			if r := s.routers[key]; key.link == n.Interface && !s.clusterSources[n.From] {
-				priority := vrrpcompat.Priority(r.vrrp.Priority)
-				for _, d := range r.virtual.Differences(&n, priority, r.checksumFor(n.From)) {
-					out.Differences = append(out.Differences, api.VRRPDifference{
-						Group:        r.group,
-						Field:        d.Field.String(),
-						Local:        d.Here,
-						Remote:       d.There,
-						Incompatible: d.Breaks,
-						Advice:       d.Advice,
-					})
-				}
+			for _, d := range s.differences(key, &n) {
+				out.Differences = append(out.Differences, api.VRRPDifference{
+					Group:        s.routers[key].group,
+					Field:        d.Field.String(),
+					Local:        d.Here,
+					Remote:       d.There,
+					Incompatible: d.Breaks,
+					Advice:       d.Advice,
+				})
 			}
 		}
 		out.InCluster = s.clusterSources[n.From]
 		v.Neighbours = append(v.Neighbours, out)
 	}
 	return v
+}
+
+// differences compares a local virtual router with a neighbour, if that is an external router on the same
+// link. The caller must hold s.mu.
+func (s *Speaker) differences(key routerKey, n *vrrpcompat.Neighbour) []vrrpcompat.ConfigMismatch {
+	if key.link != n.Interface || s.clusterSources[n.From] {
+		return nil
+	}
+	r := s.routers[key]
+	return r.virtual.Differences(n, vrrpcompat.Priority(r.vrrp.Priority), r.checksumFor(n.From))
 }
 
 func (s *Speaker) viewRouter(key routerKey, r *virtualRouter) api.VRRPRouter {

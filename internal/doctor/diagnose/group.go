@@ -198,7 +198,14 @@ func ownerFailingFinding(s nodestatus.Status, v *nodestatus.VIPStatus) Finding {
 // fence did not block it.
 func conflictFindings(s nodestatus.Status, v *nodestatus.VIPStatus) (out findingList) {
 	for _, c := range v.Claims {
-		if c.IsRecent() {
+		switch r := c.Router; {
+		case !c.IsRecent():
+		case r != nil:
+			out.add(finding.DuplicateAddress, finding.Unsafe, r.Advice+"; `quorate vrrp` lists all differences",
+				"address conflict: VRRP router %s also claims %s (most recently %s), because its settings differ "+
+					"(%s: local %s, remote %s)",
+				r.Address, c.Address, humanize.Ago(c.LastAgoMS), r.Field, r.Local, r.Remote)
+		default:
 			out.add(finding.DuplicateAddress, finding.Unsafe, removeAddressAdvice(c.Address, c.MAC),
 				"address conflict: another host (%s) also claims %s (%s, most recently %s)",
 				c.MAC, c.Address, humanize.Count(c.Count, "time"), humanize.Ago(c.LastAgoMS))
