@@ -13,7 +13,6 @@ import (
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/config/values"
 	"github.com/quorate/quorate/internal/keepalived"
-	shell "github.com/quorate/quorate/internal/keepalived/script"
 	"github.com/quorate/quorate/internal/termui"
 )
 
@@ -116,7 +115,7 @@ func importNextStep(election config.Election, file string) string {
 	if election == config.ElectVRRP {
 		guide = "docs/migrate.md#vrrp-only-mode"
 	}
-	return fmt.Sprintf("next: run `quorate check %s`, and continue with %s\n", shell.Quote([]string{file}), guide)
+	return fmt.Sprintf("next: run `quorate check %s`, and continue with %s\n", config.ShellQuote([]string{file}), guide)
 }
 
 func (f importFlags) options() (keepalived.Options, error) {

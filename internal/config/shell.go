@@ -1,6 +1,7 @@
 package config
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -25,4 +26,21 @@ func ShellText(argv []string) (text string, ok bool) {
 		return "", false
 	}
 	return text, true
+}
+
+// plainChar matches a character that needs no quoting in a shell.
+const plainChar = `[A-Za-z0-9/._+:=@%,-]`
+
+var shellWord = regexp.MustCompile(`^` + plainChar + `+$`)
+
+// ShellQuote joins argv into a command line that a shell splits back into the same words.
+func ShellQuote(argv []string) string {
+	var out []string
+	for _, a := range argv {
+		if !shellWord.MatchString(a) {
+			a = "'" + strings.ReplaceAll(a, "'", `'\''`) + "'"
+		}
+		out = append(out, a)
+	}
+	return strings.Join(out, " ")
 }

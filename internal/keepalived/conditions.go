@@ -177,7 +177,7 @@ func describeDefect(fsys fs.FS, name string) string {
 // reportRepeatedScripts reports the scripts that became several health checks.
 func (n *node) reportRepeatedScripts() {
 	for _, tr := range n.trackers {
-		if weights := len(tr.compared); weights > 1 && tr.check.Command != nil {
+		if weights := len(tr.weights); weights > 1 && tr.check.Command != nil {
 			n.report(tr.stmt, Changed, "tracked with %d different weights, so quorate runs it as that many health "+
 				"checks, which can overlap; use one weight if the script must run only once per interval", weights)
 		}

@@ -32,7 +32,8 @@ type instance struct {
 	tracks         []trackRef
 	hooks          []notifyCommand
 
-	// indexTracks computes tracked and weighted from the tracks field.
+	// indexTracks computes tracked and weighted from the tracks field. addTracking also sets weighted
+	// for the weights in the trackers' own definitions.
 	tracked  map[trackerKey]bool
 	weighted bool // at least one of the instance's tracking entries has a nonzero weight
 

@@ -67,7 +67,7 @@ func (t *translation) checkOutputSize() bool {
 	const perGroup, perCheck, perMapping = 20, 10, 6
 	checks := map[string]fsm.Check{}
 	for _, c := range t.checks {
-		checks[c.Name] = c
+		checks[c.Name] = c.Check
 	}
 	values := 0
 	for _, g := range t.groups {

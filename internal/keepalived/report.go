@@ -44,13 +44,14 @@ type Report struct {
 	// either. The output may then lack settings that the author intended.
 	HasUnknown bool
 
-	unneeded []string // keywords omitted because quorate does not need them
-	overflow *filePos // position of the first finding beyond maxFindings, if any
+	dropsSetting bool     // a finding that needs a decision concerns a setting that the output lacks
+	unneeded     []string // keywords omitted because quorate does not need them
+	overflow     *filePos // position of the first finding beyond maxFindings, if any
 }
 
 // IsLossy reports whether the output lacks, or may lack, any setting of the keepalived files.
 func (r *Report) IsLossy() bool {
-	return r.HasUnknown || slices.ContainsFunc(r.Findings, func(f Finding) bool {
+	return r.HasUnknown || r.dropsSetting || slices.ContainsFunc(r.Findings, func(f Finding) bool {
 		return f.Class == Lost || f.Class == LVS
 	})
 }

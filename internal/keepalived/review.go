@@ -30,7 +30,7 @@ type originIndex map[string]*statement
 
 func (t *translation) scriptOrigins() originIndex {
 	origins := originIndex{}
-	for _, c := range t.checkByRef {
+	for _, c := range t.checks {
 		origins["checks."+c.Name] = c.stmt
 	}
 	for _, g := range t.groups {

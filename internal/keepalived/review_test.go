@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/samples"
 )
 
 // importPair imports two nodes with priorities 150 and 100 whose instance tracks one script, and
@@ -84,6 +85,20 @@ func TestReview(t *testing.T) {
 		if !strings.Contains(report, tt.want) || tt.wantNot != "" && strings.Contains(report, tt.wantNot) {
 			t.Errorf("import of script %q with instance settings %q: want a report with %q and without %q, got:\n%s",
 				tt.script, tt.instance, tt.want, tt.wantNot, report)
+		}
+	}
+}
+
+// Each standalone router has its own file, which needs no selection by node.
+func TestStandaloneRouterKeepsOwnScripts(t *testing.T) {
+	sources := []Source{{Node: "n1", Path: "own-scripts.n1.conf"}, {Node: "n2", Path: "own-scripts.n2.conf"}}
+	res := must.Get(Import(samples.Read(t, "testdata"), sources, Options{Election: config.ElectVRRP, Node: "n2"}))(t)
+	for text, want := range map[string]bool{
+		"10.0.0.2:80": true, "weight: 15": true, "mysqld": true, "--peer, 10.0.0.1": true,
+		"QUORATE_NODE": false, "weight: 20": false, "postgres": false, "disk-ok": false,
+	} {
+		if got := strings.Contains(string(res.YAML), text); got != want {
+			t.Errorf("the file of n2 contains %q = %t, want %t:\n%s", text, got, want, res.YAML)
 		}
 	}
 }

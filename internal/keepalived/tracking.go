@@ -57,42 +57,51 @@ func (n *node) readTrackRefs(s *statement) []trackRef {
 	return out
 }
 
-// addTracking adds to the group every health check and interface that at least one node tracks for
-// the instance.
+// addTracking adds to the group the health checks and interfaces that the nodes track for the instance.
 func (t *translation) addTracking(m *mergedInstance, g *group) {
-	checks := map[string]bool{}
+	var uses []trackerUse
 	ifaceWeights := map[string]int{}
-	hasUnweighted := false
 	for _, in := range m.instances {
 		for _, u := range in.tracks {
-			for _, o := range m.instances {
-				if !o.isTracking(u) && u.name != in.iface && !m.isRenamedInterface(in, u) {
-					t.report(u.stmt, Changed,
-						"not tracked on node %s, but quorate tracks it on every node that can own %s",
-						o.node.name, m.name)
-				}
+			if u.kind == "track_interface" {
+				t.addInterfaceRef(g, in, u, ifaceWeights)
+				continue
 			}
-			switch {
-			case u.kind != "track_interface":
-				if c := t.resolveCheck(in.node, u); c.Name != "" && !checks[c.Name] {
-					checks[c.Name] = true
-					g.Checks = append(g.Checks, c.Name)
-					hasUnweighted = hasUnweighted || c.Weight == 0
-				}
-			case u.name == in.iface && g.Interface == "", u.name == g.Interface:
-				// The group's own interface is always tracked.
-			case m.isRenamedInterface(in, u):
-				t.report(u.stmt, Lost, msgNeedsInterface)
-			default:
-				t.trackInterface(g, u, ifaceWeights)
+			if use, ok := in.resolveTracker(u); ok && t.appliesTo(in.node) {
+				in.weighted = in.weighted || use.weight != 0
+				uses = append(uses, use)
 			}
 		}
 	}
-	// In keepalived, a failing tracker without a weight removes the VIPs from a node even if it
-	// fails on all nodes, so that no node holds them. Preserve that behavior.
-	hasUnweighted = hasUnweighted ||
-		slices.ContainsFunc(g.TrackInterfaces, func(o fsm.TrackedInterface) bool { return o.Weight == 0 })
-	if hasUnweighted && !t.isStandalone() {
+	for _, same := range groupBy(dedupe(uses), func(u trackerUse) trackerKey { return u.trackerKey }) {
+		t.addChecks(g, same)
+	}
+}
+
+// addInterfaceRef handles an entry of track_interface in the instance in. For weights, see trackInterface.
+func (t *translation) addInterfaceRef(g *group, in *instance, u trackRef, weights map[string]int) {
+	m := g.origin
+	switch {
+	case u.name == in.iface && g.Interface == "", u.name == g.Interface:
+		return // the group's own interface is always tracked
+	case m.isRenamedInterface(in, u):
+		t.report(u.stmt, Lost, msgNeedsInterface)
+		return
+	}
+	for _, o := range m.instances {
+		if !o.isTracking(u) && u.name != in.iface {
+			t.report(u.stmt, Decision, "not tracked on node %s, but quorate tracks it on every node that can own %s, "+
+				"and a missing interface counts as down; keep this, or remove it from track_interfaces",
+				o.node.name, m.name)
+		}
+	}
+	t.trackInterface(g, u, weights)
+}
+
+// releaseWhenAllFail is called for a group that tracks something without a weight. In keepalived, such a
+// tracker removes the VIPs from a node even if it fails on all nodes, so that no node holds them.
+func (t *translation) releaseWhenAllFail(g *group) {
+	if !t.isStandalone() {
 		g.WhenAllFail = fsm.AllFailRelease
 	}
 }
@@ -141,6 +150,9 @@ func (t *translation) trackInterface(g *group, u trackRef, weights map[string]in
 	if !had {
 		weights[u.name] = u.weight
 		g.TrackInterfaces = append(g.TrackInterfaces, fsm.TrackedInterface{Interface: u.name, Weight: u.weight})
+		if u.weight == 0 {
+			t.releaseWhenAllFail(g)
+		}
 	} else if w != u.weight {
 		t.report(u.stmt, Decision, "weight is %d here, but %d for the same interface and group elsewhere; %d is "+
 			"imported; change it if you want the other", u.weight, w, w)

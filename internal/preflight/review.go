@@ -12,7 +12,7 @@ import (
 // work under the daemon. A witness runs neither.
 func (r *Result) checkPrograms(cfg *config.Config) {
 	if cfg.Role == fsm.Member {
-		review := installed.ReviewOnHost(cfg.Document)
+		review := installed.ReviewOnHost(config.WithCommandsOf(cfg.Node, cfg.Document))
 		r.warnProblems(finding.Program, cfg, review.Unusable...)
 		r.warnProblems(finding.Unknown, cfg, review.Unverified...)
 		r.warnProblems(finding.Script, cfg, review.Suspect...)

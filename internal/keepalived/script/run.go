@@ -66,7 +66,7 @@ func (c Command) ProbeTarget() (tcp, process string) {
 // appends them in quoted form to the command line.
 func AppendArgs(argv []string, more ...string) []string {
 	if text, ok := config.ShellText(argv); ok {
-		return config.ShellArgs(text + " " + Quote(more))
+		return config.ShellArgs(text + " " + config.ShellQuote(more))
 	}
 	return slices.Concat(argv, more)
 }
@@ -80,21 +80,6 @@ func Chain(argvs [][]string) []string {
 	case 1:
 		return argvs[0]
 	}
-	lines := slicesx.Map(argvs, func(argv []string) string { return Quote(argv) + " || s=$?" })
+	lines := slicesx.Map(argvs, func(argv []string) string { return config.ShellQuote(argv) + " || s=$?" })
 	return config.ShellArgs("s=0; " + strings.Join(lines, "; ") + "; exit $s")
-}
-
-// shellWord matches a word that needs no quoting in a shell.
-var shellWord = regexp.MustCompile(`^[A-Za-z0-9/._+:=@%,-]+$`)
-
-// Quote joins argv into a command line that a shell splits back into the same words.
-func Quote(argv []string) string {
-	var out []string
-	for _, a := range argv {
-		if !shellWord.MatchString(a) {
-			a = "'" + strings.ReplaceAll(a, "'", `'\''`) + "'"
-		}
-		out = append(out, a)
-	}
-	return strings.Join(out, " ")
 }

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/quorate/quorate/internal/config"
 )
 
 // Command is the parsed argument of a script or notify keyword.
@@ -39,7 +41,7 @@ func Parse(line string) (c Command, ok bool) {
 func (c Command) WithTrailingArgs() Command {
 	for _, w := range c.Trailing {
 		if !shellOperator.MatchString(w) {
-			w = Quote([]string{w})
+			w = config.ShellQuote([]string{w})
 		}
 		c.Text += " " + w
 	}

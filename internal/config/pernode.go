@@ -1,0 +1,103 @@
+package config
+
+import (
+	"fmt"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/util/slicesx"
+)
+
+// Health checks and hooks are the same on all nodes. Where the hosts of a keepalived installation ran
+// different commands, the importer writes one shell command that selects among them by QUORATE_NODE.
+
+// A NodeCommand is the command of one node. An empty Argv does nothing, and succeeds.
+type NodeCommand struct {
+	Node string
+	Argv []string
+}
+
+const (
+	selectPrefix = "case $QUORATE_NODE in "
+	// Another node fails, because no host's command is known to be right for it.
+	selectSuffix = "*) echo no command for node $QUORATE_NODE; exit 1;; esac"
+)
+
+// SelectByNode returns an argument vector that runs the command of the node on which it is started.
+func SelectByNode(commands []NodeCommand) []string {
+	var text strings.Builder
+	for _, c := range commands {
+		action := "exec " + ShellQuote(c.Argv)
+		if script, isShell := ShellText(c.Argv); isShell {
+			action = "eval " + ShellQuote([]string{script})
+		} else if len(c.Argv) == 0 {
+			action = "exit 0"
+		}
+		fmt.Fprintf(&text, "%s) %s;; ", c.Node, action)
+	}
+	return ShellArgs(selectPrefix + text.String() + selectSuffix)
+}
+
+var (
+	quotedPart = regexp.MustCompile(`'([^']*)'|\\(')`)
+	quotedWord = regexp.MustCompile(`(?:` + plainChar + `|'[^']*'|\\')+`)
+	nodeBranch = regexp.MustCompile(`^([\w.-]+)\) (exec|eval|exit)((?: ` + quotedWord.String() + `)+);; `)
+)
+
+// commandOnNode returns the command that a result of SelectByNode runs on the node. It returns argv
+// itself if that has another form, or no command for the node.
+func commandOnNode(argv []string, node string) []string {
+	text, _ := ShellText(argv)
+	rest, isSelection := strings.CutPrefix(text, selectPrefix)
+	if !isSelection {
+		return argv
+	}
+	branch := nodeBranch.FindStringSubmatch(rest)
+	for branch != nil && branch[1] != node {
+		rest = rest[len(branch[0]):]
+		branch = nodeBranch.FindStringSubmatch(rest)
+	}
+	if branch == nil {
+		return argv
+	}
+	words := slicesx.Map(quotedWord.FindAllString(branch[3], -1), func(word string) string {
+		return quotedPart.ReplaceAllString(word, "$1$2")
+	})
+	switch verb := branch[2]; {
+	case verb == "exit":
+		return nil
+	case verb == "eval":
+		return ShellArgs(strings.Join(words, " "))
+	case path.IsAbs(words[0]):
+		return words
+	}
+	return argv
+}
+
+// WithCommandsOf returns doc with each result of SelectByNode replaced by the node's own command, so that
+// its program can be looked up on that host. It omits the health checks that run nothing there, so the
+// result is only for inspection.
+func WithCommandsOf(node string, doc fsm.Document) fsm.Document {
+	var checks []fsm.Check
+	for _, c := range doc.Checks {
+		if c.Command != nil {
+			c.Command = new(*c.Command)
+			c.Command.Argv = commandOnNode(c.Command.Argv, node)
+		}
+		if c.Command == nil || len(c.Command.Argv) > 0 {
+			checks = append(checks, c)
+		}
+	}
+	doc.Checks = checks
+	doc.Groups = slices.Clone(doc.Groups)
+	for i := range doc.Groups {
+		h := &doc.Groups[i].Hooks
+		for _, argv := range []*[]string{&h.BeforeActive, &h.Active, &h.Backup, &h.Fault} {
+			*argv = commandOnNode(*argv, node)
+		}
+	}
+	return doc
+}

@@ -1,0 +1,142 @@
+package keepalived
+
+import (
+	"cmp"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/util/slicesx"
+)
+
+// This file merges the trackers of all nodes into the health checks of the output. Each node keeps its
+// own script, settings and weight. Nodes with the same settings share one health check, which selects
+// the command by node if necessary, and passes on the other nodes.
+
+// An importedCheck is a health check of the output.
+type importedCheck struct {
+	fsm.Check
+	stmt *statement // the definition of the tracker on the first node that has it
+}
+
+// checkSettings holds the settings that a health check cannot select by node.
+type checkSettings struct {
+	weight, rise, fall int
+	interval, timeout  time.Duration
+	user               string
+}
+
+func (u trackerUse) settings() checkSettings {
+	c := u.check
+	return checkSettings{u.weight, c.Rise, c.Fall, c.Interval, c.Timeout, cmp.Or(u.user, "root")}
+}
+
+// healthCheck returns the unnamed health check for u alone.
+func (u trackerUse) healthCheck() fsm.Check {
+	c := u.check
+	c.Weight = u.weight
+	return c
+}
+
+// addChecks adds the health checks for one tracker to g. uses has the references of all nodes to it.
+func (t *translation) addChecks(g *group, uses []trackerUse) {
+	if len(t.errs) > 0 {
+		return // a limit was exceeded
+	}
+	variants := groupBy(uses, trackerUse.settings)
+	differs := func(variant []trackerUse) bool { return !t.isSameOnAllNodes(g, variant) }
+	if first := uses[0]; first.argv == nil && slices.ContainsFunc(variants, differs) {
+		t.dropsSetting = true
+		t.report(first.stmt, Decision, "the nodes differ in whether or how %s tracks this, but only a script can "+
+			"differ between nodes; the settings of %s are imported for all; keep them, or use a command health check "+
+			"that selects by QUORATE_NODE", g.origin.name, first.node.name)
+		t.addCheck(g, first, first.healthCheck())
+		return
+	}
+	for _, variant := range variants {
+		c := variant[0].healthCheck()
+		if differs(variant) {
+			c = t.checkByNode(g, variant)
+		}
+		t.addCheck(g, variant[0], c)
+	}
+}
+
+// isSameOnAllNodes reports whether every node of g runs the same test in uses, which have equal settings.
+func (t *translation) isSameOnAllNodes(g *group, uses []trackerUse) bool {
+	return len(uses) == len(t.ownersOf(g)) && !slices.ContainsFunc(uses[1:], func(u trackerUse) bool {
+		a, b := u.check, uses[0].check
+		sameCommand := a.Command == nil || slices.Equal(u.argv, uses[0].argv)
+		return !sameCommand || a.TCP != b.TCP || a.Process != b.Process || !reflect.DeepEqual(a.File, b.File)
+	})
+}
+
+// checkByNode returns a health check that runs each node's own script in uses, which have equal settings.
+func (t *translation) checkByNode(g *group, uses []trackerUse) fsm.Check {
+	first := uses[0]
+	commands := map[*node][]string{}
+	for _, u := range uses {
+		commands[u.node] = u.argv
+	}
+	c := first.healthCheck()
+	c.TCP = ""
+	c.Process = ""
+	c.Command = &fsm.CommandCheck{Argv: t.selectByNode(first.stmt, commands), User: first.user, KeepChildren: true}
+	for _, n := range t.ownersOf(g) {
+		if commands[n] == nil && c.Weight > 0 {
+			t.offsetWeight(g, n, first)
+		}
+	}
+	return c
+}
+
+// offsetWeight lowers the priority of node n by the positive weight of another node's script, whose health
+// check always passes on n.
+func (t *translation) offsetWeight(g *group, n *node, other trackerUse) {
+	priority := int(g.Priority[n.name]) - other.weight
+	g.Priority[n.name] = uint8(max(priority, 1))
+	if priority < 1 {
+		t.dropsSetting = true
+		t.report(other.stmt, Decision, "its weight of %d also counts on %s, whose priority in %s is too low to offset "+
+			"that; raise the priorities of the other nodes by %d, or use a negative weight",
+			other.weight, n.name, g.origin.name, 1-priority)
+		return
+	}
+	t.report(other.stmt, Changed, "this health check always passes on %s, so the priority of %[1]s is lowered by "+
+		"its weight of %d", n.name, other.weight)
+}
+
+// addCheck adds the unnamed health check c, which derives from u, to g. Groups share equal health checks.
+func (t *translation) addCheck(g *group, u trackerUse, c fsm.Check) {
+	key := trackRef{trackerKey: u.trackerKey, weight: u.weight}
+	same, exists := slicesx.Find(t.checksByRef[key], func(o importedCheck) bool {
+		o.Name = ""
+		return reflect.DeepEqual(o.Check, c)
+	})
+	if !exists {
+		t.reserveCopy(u.stmt, u.size())
+		c.Name = t.checkNames.allocate(u.name, "check")
+		same = importedCheck{c, u.stmt}
+		t.checksByRef[key] = append(t.checksByRef[key], same)
+		t.checks = append(t.checks, same)
+	}
+	g.Checks = append(g.Checks, same.Name)
+	if c.Weight == 0 {
+		t.releaseWhenAllFail(g)
+	}
+}
+
+// groupBy partitions the items by key, in order of first occurrence.
+func groupBy[T any, K comparable](all []T, keyOf func(T) K) (out [][]T) {
+	index := map[K]int{}
+	for _, item := range all {
+		key := keyOf(item)
+		if _, seen := index[key]; !seen {
+			index[key] = len(out)
+			out = append(out, nil)
+		}
+		out[index[key]] = append(out[index[key]], item)
+	}
+	return out
+}
