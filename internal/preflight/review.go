@@ -19,6 +19,16 @@ func (r *Result) checkPrograms(cfg *config.Config) {
 	}
 }
 
+// checkPrefixes warns about VIPs whose subnet is only partly routed on this host.
+func (r *Result) checkPrefixes(cfg *config.Config, links []config.Link) {
+	if cfg.Role != fsm.Member {
+		return
+	}
+	for _, w := range config.WiderPrefixes(cfg.Document, links) {
+		r.warnProblems(finding.ConfigWarning, cfg, w.Problem)
+	}
+}
+
 // checkContainer adds an error if the daemon cannot start because this host is an unprivileged
 // container, in which the BPF fence cannot be loaded.
 func (r *Result) checkContainer(cfg *config.Config) {
