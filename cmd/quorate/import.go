@@ -10,9 +10,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/config/values"
 	"github.com/quorate/quorate/internal/keepalived"
+	"github.com/quorate/quorate/internal/preflight"
 	"github.com/quorate/quorate/internal/termui"
 )
 
@@ -71,6 +73,8 @@ func importFiles(f importFlags, args []string, stdout, stderr io.Writer) error {
 	if err != nil {
 		return err
 	}
+	// Without the interfaces, the report only lacks a remark that quorate check makes too.
+	opt.Links, _ = preflight.Links(fsm.Document{})
 	// Pass the whole file system, because an include directive can name any file.
 	res, err := keepalived.Import(os.DirFS("/"), sources, opt)
 	if _, werr := res.Report.WriteTo(stderr); werr != nil {

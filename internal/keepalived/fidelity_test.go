@@ -61,7 +61,7 @@ func TestInterfaceAndMACOfVIPs(t *testing.T) {
 			want:  "V: 10.0.0.200 eth0; V: 10.1.0.200 eth1",
 		},
 		"only the other interface": {files: []string{instanceOn("eth0", "use_vmac", other)}, want: "V: 10.1.0.200 eth1",
-			report: "n1.conf:4: lost: use_vmac: the group moves to eth1"},
+			report: "n1.conf:4: lost: use_vmac: the VIPs are on eth1"},
 		"plain VRRP": {files: []string{instanceOn("eth0", "use_vmac", own, other)}, election: config.ElectVRRP,
 			want:   "V: 10.0.0.200 eth0 vmac",
 			report: "n1.conf:6: lost: 10.1.0.200/24 dev eth1: vmac: true would put the virtual MAC address on eth1"},

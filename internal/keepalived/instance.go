@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/config/values"
 	"github.com/quorate/quorate/internal/keepalived/grammar"
 	"github.com/quorate/quorate/vrrpcompat"
 )
@@ -32,10 +31,9 @@ type instance struct {
 	tracks         []trackRef
 	hooks          []notifyCommand
 
-	// indexTracks computes tracked and weighted from the tracks field. addTracking also sets weighted
-	// for the weights in the trackers' own definitions.
-	tracked  map[trackerKey]bool
-	weighted bool // at least one of the instance's tracking entries has a nonzero weight
+	tracked map[trackerKey]bool // see indexTracks
+	// The sums of the positive and of the negative weights in tracks, which addTracking computes.
+	bonus, penalty int
 
 	group *group // group created from the instance, if any
 }
@@ -101,7 +99,7 @@ func (n *node) readInstance(s *statement) {
 	}
 	ifaceStmt := in.byKeyword["interface"]
 	in.iface = cmp.Or(ifaceStmt.arg(0), n.global.iface)
-	if reason := joinHint(values.CheckInterface(in.iface)); ifaceStmt != nil && reason != "" {
+	if reason := checkVIPInterface(in.iface); ifaceStmt != nil && reason != "" {
 		in.report(ifaceStmt, Lost, reason)
 		in.iface = ""
 	}

@@ -64,6 +64,15 @@ func (t *translation) reviewWeights(doc fsm.Document) {
 	}
 }
 
+// reviewPrefixes offers the routes that keepalived's VIPs provided on this host, and quorate's do not. The
+// import does not write them, because its output must not depend on the host.
+func (t *translation) reviewPrefixes(doc fsm.Document) {
+	byName := t.groupsByName()
+	for _, w := range config.WiderPrefixes(doc, t.Links) {
+		t.report(byName[w.Group].origin.first().stmt, Decision, joinHint(w.Text, w.Hint))
+	}
+}
+
 // weightedChecks returns the set of the names of the health checks that have a weight.
 func weightedChecks(doc fsm.Document) map[string]bool {
 	weighted := map[string]bool{}

@@ -64,11 +64,13 @@ func (t *translation) addTracking(m *mergedInstance, g *group) {
 	for _, in := range m.instances {
 		for _, u := range in.tracks {
 			if u.kind == "track_interface" {
+				in.addWeight(u.weight)
 				t.addInterfaceRef(g, in, u, ifaceWeights)
 				continue
 			}
-			if use, ok := in.resolveTracker(u); ok && t.appliesTo(in.node) {
-				in.weighted = in.weighted || use.weight != 0
+			use, ok := in.resolveTracker(u)
+			in.addWeight(use.weight)
+			if ok && t.appliesTo(in.node) {
 				uses = append(uses, use)
 			}
 		}
@@ -133,12 +135,18 @@ func (m *mergedInstance) tracksExtraInterface(a, b *instance) bool {
 	return extra
 }
 
-// indexTracks computes in.tracked and in.weighted. It must be called after all entries have been
+// indexTracks computes in.tracked. It must be called after all entries have been
 // added to in.tracks.
 func (in *instance) indexTracks() {
 	in.tracked = slicesx.Set(slicesx.Map(in.tracks, func(u trackRef) trackerKey { return u.trackerKey }))
-	in.weighted = slices.ContainsFunc(in.tracks, func(u trackRef) bool { return u.hasWeight && u.weight != 0 })
 }
+
+func (in *instance) addWeight(weight int) {
+	in.bonus += max(weight, 0)
+	in.penalty += min(weight, 0)
+}
+
+func (in *instance) isWeighted() bool { return in.bonus != 0 || in.penalty != 0 }
 
 // isTracking reports whether the instance tracks the interface or tracker that u refers to.
 func (in *instance) isTracking(u trackRef) bool { return in.tracked[u.trackerKey] }

@@ -129,7 +129,7 @@ func (in *instance) readVIPOptions(v *vip) (reason string) {
 		case name == "preferred_lft":
 			v.preferredLifetime = arg
 		case name == "dev":
-			if reason := joinHint(values.CheckInterface(arg)); reason != "" {
+			if reason := checkVIPInterface(arg); reason != "" {
 				return reason
 			}
 			// Record the VIP's interface only if it differs from the vrrp_instance's own, whose
@@ -148,6 +148,15 @@ func (in *instance) readVIPOptions(v *vip) (reason string) {
 		}
 	}
 	return ""
+}
+
+// checkVIPInterface returns why an interface cannot carry imported VIPs, or "" if it can.
+func checkVIPInterface(name string) (reason string) {
+	reason = joinHint(values.CheckInterface(name))
+	if name == "lo" {
+		reason += ", or, if a routing daemon announced the VIP, a group with announce: bgp (see docs/bgp.md)"
+	}
+	return reason
 }
 
 // addVIP adds a VIP and its options to a group.
