@@ -123,6 +123,7 @@ func (t *translation) addCheck(g *group, u trackerUse, c fsm.Check) {
 	}
 	g.Checks = append(g.Checks, same.Name)
 	if c.Weight == 0 {
+		g.unweightedChecks = append(g.unweightedChecks, same.Name)
 		t.releaseWhenAllFail(g)
 	}
 }

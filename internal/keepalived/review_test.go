@@ -3,6 +3,7 @@ package keepalived
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 	"testing/fstest"
@@ -105,6 +106,34 @@ func TestStandaloneRouterKeepsOwnScripts(t *testing.T) {
 	} {
 		if got := strings.Contains(string(res.YAML), text); got != want {
 			t.Errorf("the file of n2 contains %q = %t, want %t:\n%s", text, got, want, res.YAML)
+		}
+	}
+}
+
+func TestSyncGroupSharesFaults(t *testing.T) {
+	for members, wantTracked := range map[int]int{2: 1, maxSharedFaults: maxSharedFaults - 1, maxSharedFaults + 1: 0} {
+		conf, names, tracking := "vrrp_script app {\nscript /opt/check\n}\n", "", "track_script {\napp\n}\n"
+		for i := range members {
+			conf += fmt.Sprintf("vrrp_instance v%d {\ninterface vlan%[1]d\nvirtual_router_id 51\n"+
+				"virtual_ipaddress {\n10.1.%[1]d.200/24\n}\n%s}\n", i, tracking)
+			names += fmt.Sprintf("v%d\n", i)
+			tracking = ""
+		}
+		fsys := fstest.MapFS{"n1": {Data: []byte(conf + "vrrp_sync_group all {\ngroup {\n" + names + "}\n}\n")}}
+		peers := []Peer{{Node: "n1", Address: netip.MustParseAddrPort("10.0.0.1:7950")}}
+		opt := Options{Election: config.ElectRaft, Cluster: "prod", Peers: peers}
+		res := must.Get(Import(fsys, []Source{{Node: "n1", Path: "n1"}}, opt))(t)
+		for _, g := range must.Get(config.Parse("n1.yaml", res.YAML))(t).Document.Groups {
+			if len(g.Checks) != 1 || len(g.TrackInterfaces) != wantTracked {
+				t.Errorf("with %d members, %s has the health checks %v and %d tracked interfaces, want app and %d",
+					members, g.Name, g.Checks, len(g.TrackInterfaces), wantTracked)
+			}
+		}
+		reported := slices.ContainsFunc(res.Report.Findings, func(f Finding) bool {
+			return strings.Contains(f.Text, "instead of the fault hook")
+		})
+		if want := wantTracked == 0; reported != want {
+			t.Errorf("with %d members, the report names the untracked interfaces = %t, want %t", members, reported, want)
 		}
 	}
 }
