@@ -33,6 +33,11 @@ var testPackages = []packageSpec{
 		purpose: "the end-to-end harness: hosts in network namespaces, faults and an external probe",
 	},
 	{
+		path:    "tests/e2e/oracle",
+		layer:   layerTests,
+		purpose: "the comparison of imported pairs with the keepalived pairs that they replace",
+	},
+	{
 		path:    "tests/e2e/readme",
 		layer:   layerTests,
 		purpose: "tests of the manual's procedures and of the package under systemd",

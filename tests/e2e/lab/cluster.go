@@ -163,7 +163,7 @@ func (c *Cluster) NewNode(name string, i int) (*Node, error) {
 		return nil, err
 	}
 	if c.opt.SecondNetwork {
-		if err := h.attachToSecondNetwork(i); err != nil {
+		if err := h.AttachToSecondNetwork(i); err != nil {
 			return nil, err
 		}
 	}

@@ -371,13 +371,13 @@ func (h *Host) DropFrames(d Direction, matches ...string) (undo func() error, er
 }
 
 // Unplug takes the host's switch port down, so that the host loses carrier.
-func (h *Host) Unplug() error { return h.setPort("down") }
+func (h *Host) Unplug() error { return h.setPort(h.port, "down") }
 
 // Replug undoes Unplug.
-func (h *Host) Replug() error { return h.setPort("up") }
+func (h *Host) Replug() error { return h.setPort(h.port, "up") }
 
-func (h *Host) setPort(state string) error {
-	if err := run("ip", "-n", h.lab.bridge.name, "link", "set", h.port, state); err != nil {
+func (h *Host) setPort(port, state string) error {
+	if err := run("ip", "-n", h.lab.bridge.name, "link", "set", port, state); err != nil {
 		return fmt.Errorf("set the switch port of %s %s: %w", h.Name, state, err)
 	}
 	return nil

@@ -12,9 +12,9 @@ import (
 // secondNetwork is the value of `second_network:` with ClusterOptions.SecondNetwork.
 const secondNetwork = "10.0.79.0/24"
 
-// attachToSecondNetwork connects an interface eth1 with host number n to a second bridge, which it
-// creates if necessary. The faults of a Host do not affect that interface.
-func (h *Host) attachToSecondNetwork(n int) error {
+// AttachToSecondNetwork connects an interface eth1 with host number n to a second bridge, which it
+// creates if necessary. Only UnplugSecondNetwork affects that interface.
+func (h *Host) AttachToSecondNetwork(n int) error {
 	err := h.lab.bridge.do(func() error {
 		if _, err := netlink.LinkByName("br1"); err == nil {
 			return nil
@@ -25,7 +25,7 @@ func (h *Host) attachToSecondNetwork(n int) error {
 	if err != nil {
 		return fmt.Errorf("make the second bridge: %w", err)
 	}
-	err = run("ip", "-n", h.lab.bridge.name, "link", "add", "s"+h.Name, "up", "master", "br1",
+	err = run("ip", "-n", h.lab.bridge.name, "link", "add", h.secondPort(), "up", "master", "br1",
 		"type", "veth", "peer", "name", "eth1", "netns", h.Namespace())
 	if err != nil {
 		return fmt.Errorf("connect %s to the second bridge: %w", h.Name, err)
@@ -35,3 +35,11 @@ func (h *Host) attachToSecondNetwork(n int) error {
 	eth1 := namedLink("eth1")
 	return errors.Join(h.nl.AddrAdd(eth1, lanAddr(netip.AddrFrom4(addr))), h.nl.LinkSetUp(eth1))
 }
+
+// UnplugSecondNetwork is like Unplug, for eth1.
+func (h *Host) UnplugSecondNetwork() error { return h.setPort(h.secondPort(), "down") }
+
+// ReplugSecondNetwork undoes UnplugSecondNetwork.
+func (h *Host) ReplugSecondNetwork() error { return h.setPort(h.secondPort(), "up") }
+
+func (h *Host) secondPort() string { return "s" + h.Name }

@@ -1,0 +1,246 @@
+package oracle
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/vishvananda/netlink"
+
+	"github.com/quorate/quorate/tests/e2e/lab"
+	"github.com/quorate/quorate/tests/testutil/eventually"
+	"github.com/quorate/quorate/tests/testutil/must"
+)
+
+const (
+	servicePort = "8080"
+	// checkScript tests the service at the given address, by default on its own host.
+	checkScript = "#!/bin/bash\n: </dev/tcp/${1:-127.0.0.1}/" + servicePort + "\n"
+	// notifyScript logs its arguments in a file that is named after its host's network namespace. It omits
+	// the priority, which the import report names as a constant.
+	notifyScript = "#!/bin/sh\necho \"$1 $2 $3\" >>\"$0.$(stat -L -c %i /proc/self/ns/net)\"\n"
+	// keepNeighbours makes the client keep its ARP and NDP entries for the whole test, as a router does.
+	keepNeighbours = `for d in /proc/sys/net/ipv[46]/neigh/eth?; do
+	echo 3600000 >$d/base_reachable_time_ms; echo 3600 >$d/delay_first_probe_time
+done
+`
+	clientPeriod = 100 * time.Millisecond
+	// lease rides out the stalls of a busy machine, and still suits an advert interval of 1 s.
+	lease = "750ms"
+)
+
+// A site has two servers and a client on two LANs. Each server runs keepalived or quorate.
+type site struct {
+	t       *testing.T
+	lab     *lab.Lab
+	servers [2]*server
+	client  *lab.Host
+	clients []*lab.Client // one for each VIP
+}
+
+// A server is n1 or n2.
+type server struct {
+	*lab.Host
+	t        *testing.T
+	dir      string
+	conf     string // its keepalived.conf
+	imported string // its quorate.yaml, without the edits of a migration step
+	vips     []netip.Addr
+
+	service   net.Listener // nil while the service has failed
+	daemon    *lab.Process
+	restart   func() // starts the same daemon again
+	notifyLog string
+}
+
+// newSite returns a site on which only the service and the clients run.
+func newSite(t *testing.T, p pair) *site {
+	t.Helper()
+	s := &site{t: t, lab: lab.NewForTest(t)}
+	bin := s.lab.Dir()
+	must.Do(t, os.WriteFile(filepath.Join(bin, "check"), []byte(checkScript), 0o755))
+	must.Do(t, os.WriteFile(filepath.Join(bin, "notify"), []byte(notifyScript), 0o755))
+	for i := range s.servers {
+		h := s.addHost(fmt.Sprint("n", i+1), i+1)
+		srv := &server{Host: h, t: t, dir: filepath.Join(bin, h.Name), conf: p.confOf(i+1, bin), vips: p.vips()}
+		inode, _ := run(t, h, "stat", "-L", "--printf", "%i", "/proc/self/ns/net")
+		srv.notifyLog = filepath.Join(bin, "notify."+inode)
+		must.Do(t, os.Mkdir(srv.dir, 0o755))
+		must.Do(t, os.WriteFile(srv.path("keepalived.conf"), []byte(srv.conf), 0o644))
+		must.Do(t, h.ServeEcho())
+		srv.startService()
+		t.Cleanup(srv.stopService)
+		s.servers[i] = srv
+	}
+	s.client = s.addHost("client", 101)
+	run(t, s.client, "sh", "-ec", keepNeighbours+p.clientSetup)
+	for _, vip := range p.vips() {
+		s.clients = append(s.clients, must.Get(s.client.StartClient(vip, clientPeriod))(t))
+	}
+	return s
+}
+
+func (s *site) addHost(name string, n int) *lab.Host {
+	s.t.Helper()
+	h := must.Get(s.lab.AddHost(name, n))(s.t)
+	must.Do(s.t, h.AttachToSecondNetwork(n))
+	return h
+}
+
+// run runs a program on a host, and fails the test if the program fails.
+func run(t *testing.T, h *lab.Host, args ...string) (stdout, stderr string) {
+	t.Helper()
+	var out, errOut strings.Builder
+	cmd := exec.CommandContext(t.Context(), args[0], args[1:]...)
+	cmd.Stdout = &out
+	cmd.Stderr = &errOut
+	must.Do(t, h.Do(cmd.Start))
+	if err := cmd.Wait(); err != nil {
+		t.Fatalf("%s# %s: %v\n%s%s", h.Name, strings.Join(args, " "), err, &out, &errOut)
+	}
+	return out.String(), errOut.String()
+}
+
+// offeredRoutes matches the routes that the import report tells the operator to add.
+var offeredRoutes = regexp.MustCompile(`routes: \[.*?\]`)
+
+// importConfs does step 1 of docs/migrate.md: it starts a shared witness, and imports the files on both
+// servers.
+func (s *site) importConfs() {
+	s.t.Helper()
+	t, quorate := s.t, binary(s.t)
+	key := filepath.Join(s.lab.Dir(), "cluster.key")
+	run(t, s.client, quorate, "keygen", "--out", key)
+	token := s.startWitness()
+	for _, srv := range s.servers {
+		text, report := run(t, srv.Host, quorate, "import", "--node", srv.Name, "--witness", token,
+			"--peers", "n1=10.0.0.1,n2=10.0.0.2",
+			s.servers[0].path("keepalived.conf"), s.servers[1].path("keepalived.conf"))
+		if routes := offeredRoutes.FindString(report); routes != "" {
+			text = strings.Replace(text, "    vrrp:\n", "    "+routes+"\n    vrrp:\n", 1)
+		}
+		srv.imported = strings.Replace(text, "/etc/quorate/cluster.key", key, 1) +
+			fmt.Sprintf("lease: %s\ndata_dir: %s\nsocket: %s\n", lease, srv.path("data"), srv.path("socket"))
+		srv.writeConfig(srv.imported)
+	}
+}
+
+func (s *site) startWitness() (token string) {
+	s.t.Helper()
+	h := must.Get(s.lab.AddHost("n3", 3))(s.t)
+	args := []string{"witness", "--dir", filepath.Join(s.lab.Dir(), "witness"), "--address", h.IPv4.String()}
+	command := append([]string{binary(s.t)}, args...)
+	must.Get(h.Start(lab.Command{Name: "witness", Args: command, Nice: lab.PackagedNice}))(s.t)
+	eventually.True(s.t, "the witness prints its token", 0, func() bool {
+		out, err := lab.RunCLIOn(s.t.Context(), h, binary(s.t), append(args, "--token")...)
+		token = strings.TrimSpace(string(out))
+		return err == nil
+	})
+	return token
+}
+
+// startImported imports the files, and starts quorate on both servers.
+func (s *site) startImported() {
+	s.t.Helper()
+	s.importConfs()
+	s.startBoth((*server).startQuorate)
+	s.servers[0].quorate("status", "--wait", "2m")
+}
+
+// startBoth starts the daemons. n1 gets a head start, so that it is the first master with nopreempt too.
+func (s *site) startBoth(start func(*server)) {
+	start(s.servers[0])
+	time.Sleep(time.Second)
+	start(s.servers[1])
+}
+
+func (s *server) path(name string) string { return filepath.Join(s.dir, name) }
+
+func (s *server) writeConfig(text string) {
+	s.t.Helper()
+	must.Do(s.t, os.WriteFile(s.path("quorate.yaml"), []byte(text), 0o644))
+}
+
+func (s *server) startKeepalived() {
+	s.t.Helper()
+	s.daemon = must.Get(s.RunKeepalived(s.conf))(s.t)
+	s.restart = s.startKeepalived
+}
+
+func (s *server) startQuorate() {
+	s.t.Helper()
+	args := []string{binary(s.t), "run", "--config", s.path("quorate.yaml")}
+	s.daemon = must.Get(s.Start(lab.Command{Name: "quorate", Args: args, Nice: lab.PackagedNice}))(s.t)
+	s.restart = s.startQuorate
+}
+
+func (s *server) stopDaemon() {
+	s.t.Helper()
+	must.Do(s.t, s.daemon.Stop(5*time.Second))
+}
+
+// quorate runs a command against the server's daemon.
+func (s *server) quorate(args ...string) {
+	s.t.Helper()
+	must.Do(s.t, s.Lab().RetryTransient(s.t.Context(), func() error {
+		_, err := lab.RunCLIOn(s.t.Context(), s.Host, binary(s.t), append(args, "--socket", s.path("socket"))...)
+		return err
+	}))
+}
+
+func (s *server) startService() {
+	s.t.Helper()
+	must.Do(s.t, s.Do(func() (err error) {
+		s.service, err = net.Listen("tcp4", ":"+servicePort)
+		return err
+	}))
+	go acceptAndClose(s.service)
+}
+
+func acceptAndClose(l net.Listener) {
+	for {
+		conn, err := l.Accept()
+		if err != nil {
+			return
+		}
+		_ = conn.Close()
+	}
+}
+
+func (s *server) stopService() {
+	if s.service != nil {
+		must.Do(s.t, s.service.Close())
+		s.service = nil
+	}
+}
+
+// powerOff ends the daemon without notice, disconnects the server, and discards its VIPs and their routes.
+func (s *server) powerOff() {
+	s.t.Helper()
+	must.Do(s.t, errors.Join(s.daemon.Kill(), s.Unplug(), s.UnplugSecondNetwork()))
+	for _, vip := range s.vips {
+		run(s.t, s.Host, "ip", "address", "flush", "to", vip.String())
+	}
+}
+
+func (s *server) powerOn() {
+	s.t.Helper()
+	must.Do(s.t, errors.Join(s.Replug(), s.ReplugSecondNetwork()))
+	// As under systemd, the daemon starts when the network is up. The kernel can take a second to say so.
+	eventually.True(s.t, "both interfaces of "+s.Name+" are up", 0, func() bool {
+		return s.isUp("eth0") && s.isUp("eth1")
+	})
+	s.restart()
+}
+
+func (s *server) isUp(name string) bool {
+	return must.Get(s.Netlink().LinkByName(name))(s.t).Attrs().OperState == netlink.OperUp
+}
