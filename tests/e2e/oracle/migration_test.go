@@ -53,6 +53,12 @@ func TestMixedSteps(t *testing.T) {
 		wantOwner("in step 3, after keepalived has returned", afterFailback)
 		apply(asOwner)
 		wantOwner("in step 4", n2)
+		if !strings.Contains(p.conf, "weight") { // as the guide says, weights move nothing in this step
+			n2.stopService()
+			wantOwner("in step 4, after the service has failed", n1)
+			n2.startService()
+			wantOwner("in step 4, after the service has recovered", n2)
+		}
 		apply(asBackup)
 		wantOwner("after the rollback of step 4", afterFailback)
 		n2.stopDaemon()

@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
-	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"github.com/quorate/quorate/tests/e2e/lab"
 	"github.com/quorate/quorate/tests/testutil/eventually"
@@ -119,7 +118,13 @@ func firstDifference(t *testing.T, p pair) (step, diff string) {
 
 // onlyLastScript ignores the states through which the servers pass while both start. They depend on which
 // server is faster.
-var onlyLastScript = cmpopts.AcyclicTransformer("last", func(runs scriptRuns) scriptRuns { return runs[len(runs)-1:] })
+var onlyLastScript = cmp.Transformer("last", func(scripts map[string]scriptRuns) map[string]string {
+	last := map[string]string{}
+	for script, runs := range scripts {
+		last[script] = runs[len(runs)-1]
+	}
+	return last
+})
 
 // compare waits until both sites have settled. It returns keepalived's state, and how quorate's differs.
 func compare(original, imported *site, opts ...cmp.Option) (want state, diff string) {

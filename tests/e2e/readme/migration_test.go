@@ -76,8 +76,8 @@ type guideStep struct{ commands, rollback []step }
 var guideOwners = map[int][2]string{1: {"n1", "n2"}, 2: {"n1", "n2"}, 3: {"n1", "n1"}, 4: {"n2", "n2"}, 5: {"n1", "n2"}}
 
 const (
-	shadowStep      = 2
-	switchToQuorate = "systemctl disable --now keepalived && systemctl enable --now quorate"
+	shadowStep     = 2
+	cutOverSection = "Short cut-over"
 	// guideEdits stands for the operator's edits after the import: a longer lease, the longer advert
 	// interval that it needs, and another cluster-wide key.
 	guideEdits = `sed -i 's/^vips:$/lease: 500ms\n&/; s/interval: 500ms/interval: 600ms/; ` +
@@ -180,16 +180,16 @@ func TestMigrationInReverse(t *testing.T) {
 	})
 }
 
-// TestQuickMigration switches both hosts at once, and then rolls back under adverse conditions.
-// Each daemon has crashed and left its fence, and n1 is still a member when keepalived takes over.
-func TestQuickMigration(t *testing.T) {
+// TestShortCutOver does the short cut-over, undoes it, and repeats it. It then rolls back step by step under
+// adverse conditions. Each daemon has crashed and left its fence, and n1 is still a member when keepalived
+// takes over.
+func TestShortCutOver(t *testing.T) {
 	runMigration(t, func(m *migration) {
-		began := time.Now()
-		m.run([]step{{host: "n1", command: switchToQuorate}, {host: "n2", command: switchToQuorate}})
+		m.followWithOutage(cutOverSection)
 		m.checkMigrated()
-		m.t.Logf("the cluster tolerates 1 failure after %s", time.Since(began).Round(time.Second/10))
-		m.awaitOwners(5)
-		m.checkProbes("the switch", 10*time.Second) // the guide allows "a few seconds"
+		m.followWithOutage("Undo the cut-over")
+		m.followWithOutage(cutOverSection)
+		m.checkMigrated()
 
 		m.site.hosts["n1"].crash(m.t, "quorate")
 		switchBack, removal := m.steps[5].rollback[:1], m.steps[5].rollback[1:]
@@ -203,6 +203,14 @@ func TestQuickMigration(t *testing.T) {
 		m.rollBack(3)
 		m.checkFiles()
 	})
+}
+
+// followWithOutage follows a section that switches both hosts. The VIPs must return to their usual owners.
+func (m *migration) followWithOutage(section string) {
+	m.t.Helper()
+	m.site.follow(m.t, "migrate.md", section)
+	m.awaitOwners(1)
+	m.checkProbes(section, 10*time.Second) // the guide allows "a few seconds"
 }
 
 // do runs the given steps. After each, the VIPs must be where the guide's table says.

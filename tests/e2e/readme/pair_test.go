@@ -64,12 +64,11 @@ func (s *site) preparePair(t *testing.T, notifyScript string) {
 	s.writeKeepalivedConfs(t, pairKeepalivedConf)
 }
 
-// migratePair follows the quick form of the migration guide, which makes n3 the shared witness.
+// migratePair follows the short cut-over of the migration guide, which makes n3 the shared witness.
 func (s *site) migratePair(t *testing.T) {
 	t.Helper()
 	s.follow(t, "migrate.md", "1. Import the configuration")
-	s.run(t, "n1", switchToQuorate)
-	s.run(t, "n2", switchToQuorate)
+	s.follow(t, "migrate.md", cutOverSection)
 	s.waitForPair(t)
 }
 
