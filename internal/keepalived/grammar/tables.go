@@ -196,5 +196,7 @@ var VIPOptions = build([]row{
 	{"peer", Keyword{Class: Lost, Text: "point-to-point addresses are not supported", TakesArg: true}},
 	{"autojoin", reportedValue(Lost, "this flag is not supported")},
 	{"brd broadcast", Keyword{TakesArg: true}},
-	{"home nodad -nodad mngtmpaddr no_track", unneeded},
+	{"home nodad -nodad mngtmpaddr", unneeded},
+	{"no_track", reportedValue(Changed, "quorate tracks the interface of every VIP, and a node without carrier on it "+
+		"cannot hold the group; to keep the other VIPs up, move this one to a group of its own")},
 })

@@ -1,11 +1,14 @@
 package keepalived
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
+
+// This file adds the tracking that keepalived does without being told to.
 
 // maxSharedFaults limits the health checks and interfaces that are copied to each member of a sync group.
 // A gateway can have hundreds of members, each on its own VLAN.
@@ -14,7 +17,7 @@ const maxSharedFaults = 16
 // shareFaults makes each member of a sync group track the interfaces and the unweighted health checks of
 // all members. keepalived puts the whole sync group into the state FAULT if one member fails, whereas the
 // key together only moves the other groups, and leaves them up if no node is healthy.
-func (t *translation) shareFaults(s *syncGroup, members []*group) {
+func (t *translation) shareFaults(s *statement, members []*group) {
 	var all []*group
 	for _, g := range members {
 		all = append(append(all, g), g.companions...)
@@ -36,9 +39,18 @@ func (t *translation) shareFaults(s *syncGroup, members []*group) {
 	}
 }
 
-func (t *translation) reportUnsharedFaults(s *syncGroup, what string) {
-	t.report(s.stmt, Changed, "if %s of one member fails, the other members move with it, but run their backup hook "+
-		"instead of the fault hook, and stay up if no node is healthy", what)
+// shareFaultsWithCompanions is like shareFaults, for the groups into which one instance was split.
+func (t *translation) shareFaultsWithCompanions(g *group) {
+	own := slicesx.Set(g.ownInterfaces())
+	isElsewhere := func(c *group) bool { return !maps.Equal(slicesx.Set(c.ownInterfaces()), own) }
+	if slices.ContainsFunc(g.companions, isElsewhere) {
+		t.shareFaults(g.origin.first().stmt, []*group{g})
+	}
+}
+
+func (t *translation) reportUnsharedFaults(s *statement, what string) {
+	t.report(s, Changed, "imported as several groups; if %s of one fails, the others move with it, but run their "+
+		"backup hook instead of the fault hook, and stay up if no node is healthy", what)
 }
 
 // faultSources returns the health checks and the interfaces whose failure is a fault of one of the groups.
@@ -65,18 +77,39 @@ func (g *group) ownInterfaces() []string {
 	return names
 }
 
-// addFaultSources makes g track the health checks and interfaces without a weight. It copies the lists of
-// g, which its companions share.
+// addFaultSources makes g track the health checks and interfaces without a weight. It copies g.Checks,
+// which the companions of g share.
 func (t *translation) addFaultSources(g *group, checks, interfaces []string) {
 	if len(checks)+len(interfaces) == 0 {
 		return
 	}
 	g.Checks = dedupe(slices.Concat(g.Checks, checks))
-	g.TrackInterfaces = slices.DeleteFunc(slices.Clone(g.TrackInterfaces), func(track fsm.TrackedInterface) bool {
-		return slices.Contains(interfaces, track.Interface)
+	isAdded := slicesx.Set(interfaces)
+	g.TrackInterfaces = slices.DeleteFunc(g.TrackInterfaces, func(track fsm.TrackedInterface) bool {
+		return isAdded[track.Interface]
 	})
 	for _, name := range interfaces {
 		g.TrackInterfaces = append(g.TrackInterfaces, fsm.TrackedInterface{Interface: name})
 	}
 	t.releaseWhenAllFail(g)
+}
+
+// trackRouteInterfaces makes g track the interfaces that its routes and rules name, as keepalived does
+// unless the entry has no_track.
+func (t *translation) trackRouteInterfaces(g *group) {
+	in := g.origin.first()
+	var names []string
+	add := func(name string, entry *statement) {
+		isOther := name != "" && name != in.iface && !in.isVMACInterface(name)
+		if isOther && name != "lo" && !slices.Contains(entry.words, "no_track") {
+			names = append(names, name)
+		}
+	}
+	for _, r := range g.routes {
+		add(r.item.Interface, r.stmt)
+	}
+	for _, r := range g.rules {
+		add(r.item.Interface, r.stmt)
+	}
+	t.addFaultSources(g, nil, slicesx.Difference(dedupe(names), g.ownInterfaces()))
 }
