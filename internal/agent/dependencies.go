@@ -125,7 +125,7 @@ type VRRPSpeaker interface {
 	// at present; the speaker retries on its own.
 	WatchAdverts(g fsm.Group, addrs []vipctl.Address) error
 	// SetClusterSources replaces the list of addresses from which the other nodes of the cluster
-	// send adverts, on any interface. The speaker does not learn settings from their adverts.
+	// send adverts, on any interface.
 	SetClusterSources(sources []netip.Addr)
 	// Advertise sends one advert for addrs, which are all of one address family, or one advert per
 	// VRRP version in use. The priority is sent unchanged; priority 0 means that no node holds the

@@ -99,6 +99,7 @@ func (n *liveNode) openHost(a *agent.Config, f *fence.Fence, maxFailover time.Du
 	})
 	a.Host = n.host
 	a.Fence = n.otherClusters.WrapFence(host.NewAgentFence(f, n.document))
+	a.WatchClaims = n.lan.WatchClaims
 	a.VRRP = vmacSpeaker{n.speaker, n.macs}
 	a.Transitions = transitionListeners{n}
 	a.Services = n.services

@@ -2,6 +2,7 @@ package lanwatch
 
 import (
 	"context"
+	"maps"
 	"net/netip"
 	"slices"
 	"sync"
@@ -37,16 +38,46 @@ type claimWatch struct {
 	stop  context.CancelFunc
 }
 
-// sync starts and stops watches so that exactly the addresses in held, keyed by interface, are
+// WatchClaims replaces the addresses of a group whose claims are reported even while they are not held.
+func (w *Watcher) WatchClaims(e core.WatchClaims) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, a := range w.alsoWatched[e.Group] {
+		delete(w.linkLocked(a.Link).watched, a.Prefix.Addr())
+	}
+	delete(w.alsoWatched, e.Group)
+	for _, a := range e.Addrs {
+		w.linkLocked(a.Link).watched[a.Prefix.Addr()] = true
+		w.alsoWatched[e.Group] = append(w.alsoWatched[e.Group], a)
+	}
+	w.heldChanged.Notify()
+}
+
+// watchedByLink is like heldByLink, but includes the addresses from WatchClaims.
+func (w *Watcher) watchedByLink() map[string][]netip.Addr {
+	out := w.heldByLink()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for link, state := range w.links {
+		if len(state.watched) > 0 {
+			all := slices.AppendSeq(out[link], maps.Keys(state.watched))
+			slices.SortFunc(all, netip.Addr.Compare)
+			out[link] = slices.Compact(all)
+		}
+	}
+	return out
+}
+
+// sync starts and stops watches so that exactly the addresses in want, keyed by interface, are
 // watched.
-func (s *claimWatchSet) sync(held map[string][]netip.Addr) {
+func (s *claimWatchSet) sync(want map[string][]netip.Addr) {
 	for link, c := range s.byLink {
-		if !slices.Equal(c.addrs, held[link]) {
+		if !slices.Equal(c.addrs, want[link]) {
 			c.stop()
 			delete(s.byLink, link)
 		}
 	}
-	for link, addrs := range held {
+	for link, addrs := range want {
 		if s.byLink[link] != nil {
 			continue
 		}
@@ -67,7 +98,7 @@ func (w *Watcher) watchClaims(ctx context.Context, link string, addrs []netip.Ad
 	}
 }
 
-// onClaim reports to the agent that another host claims a VIP held here. It reports at most ten
+// onClaim reports to the agent that another host claims a watched VIP. It reports at most ten
 // claims per second for each address and only counts the rest. Claims from the group's virtual MAC
 // address are ignored, because all routers of the group share it.
 func (w *Watcher) onClaim(link string, c lan.Claim) {
@@ -78,9 +109,10 @@ func (w *Watcher) onClaim(link string, c lan.Claim) {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	held := w.linkLocked(link).held
-	w.claims.Keep(func(a netip.Addr) bool { return held[a] })
-	if !held[c.Addr] {
+	state := w.linkLocked(link)
+	isWatched := func(a netip.Addr) bool { return state.held[a] || state.watched[a] }
+	w.claims.Keep(isWatched)
+	if !isWatched(c.Addr) {
 		return
 	}
 	if count, report := w.claims.Record(w.now(), c.Addr, 1+c.Dropped); report {

@@ -39,15 +39,16 @@ type Watcher struct {
 	logLimit    loglimit.Limiter
 	index       host.GroupIndex
 
-	heldChanged syncx.Signal // signalled when the held addresses change
+	heldChanged syncx.Signal // signalled when the held or watched addresses change
 	// The latest set of interfaces on which to test LAN connectivity.
 	helloConfig  chan core.SetHelloLinks
 	hellos       atomic.Pointer[helloRunner]
 	pathFailures chan lan.PathFailure
 	vipInbox     *vipInbox
 
-	mu             sync.Mutex            // guards the fields below; never held during a kernel call
-	links          map[string]*linkState // by the interface name that the agent uses
+	mu             sync.Mutex                  // guards the fields below; never held during a kernel call
+	links          map[string]*linkState       // by the interface name that the agent uses
+	alsoWatched    map[string][]vipctl.Address // by group; see WatchClaims
 	claims         vipctl.ConflictReportLimiter
 	neighbourCache vipctl.NeighbourCache
 	// The remaining fields rate-limit unicast announcements. unicastJobs is the set of unfinished
@@ -64,7 +65,8 @@ type Watcher struct {
 // event first occurs.
 type linkState struct {
 	held        map[netip.Addr]bool
-	table       vipctl.LANSegment // cached copy of the kernel's neighbour table
+	watched     map[netip.Addr]bool // the addresses of Watcher.alsoWatched on this interface
+	table       vipctl.LANSegment   // cached copy of the kernel's neighbour table
 	tableAt     election.Instant
 	ping        neighbourPing // cached result of planPing
 	pingAt      election.Instant
@@ -76,7 +78,7 @@ type linkState struct {
 // linkLocked returns the state of the named interface, creating it if necessary. w.mu must be held.
 func (w *Watcher) linkLocked(link string) *linkState {
 	if w.links[link] == nil {
-		w.links[link] = &linkState{held: map[netip.Addr]bool{}}
+		w.links[link] = &linkState{held: map[netip.Addr]bool{}, watched: map[netip.Addr]bool{}}
 	}
 	return w.links[link]
 }
@@ -96,6 +98,7 @@ func newWatcher(k lanKernel, doc func() fsm.Document, post func(core.Event), log
 		heldChanged:  syncx.NewSignal(),
 		helloConfig:  make(chan core.SetHelloLinks, 1),
 		links:        map[string]*linkState{},
+		alsoWatched:  map[string][]vipctl.Address{},
 		unicastJobs:  map[*unicastJob]bool{},
 		pathFailures: make(chan lan.PathFailure, suspectQueueLen),
 		vipInbox:     newVIPInbox(),
@@ -154,7 +157,7 @@ func (w *Watcher) Run(ctx context.Context) error {
 			return nil
 		case <-w.heldChanged:
 			held := w.heldByLink()
-			claims.sync(held)
+			claims.sync(w.watchedByLink())
 			switch {
 			case len(held) == 0:
 				scan = nil

@@ -57,6 +57,9 @@ func (r *groupRouters) blockReasonOf(a *groupRouters) string {
 	if reason != "" && reason != nodestatus.ReasonNoRouter {
 		return reason
 	}
+	if a.resolved.isAdvertLinkDown() {
+		return nodestatus.ReasonOutranked // an external backup takes over, unheard by this node
+	}
 	// A router with a lower priority also stays Active until the advertiser takes over from it.
 	isTakingOver := a.lifecycle.phase == binding || a.lifecycle.phase == active
 	if r.isOwner() && !isTakingOver && r.shared.Now < a.ExternalActiveUntil() {
@@ -82,13 +85,19 @@ func (r *groupRouters) advertiserProblem() string {
 	if reason != nodestatus.ReasonOutranked {
 		return ""
 	}
+	if a.resolved.isAdvertLinkDown() {
+		return "yields together with " + a.name + ", whose vrrp.interface is down"
+	}
 	return "yields together with " + a.name + ", which a VRRP router outside the cluster holds"
 }
 
 // takesOverFromRouter reports whether a companion that opened now would take over from an external
 // router of one of its advertisers. A host that still uses its VIPs is then no address conflict.
 func (r *groupRouters) takesOverFromRouter() bool {
-	wasJustActive := func(a *groupRouters) bool { return a.WasExternalJustActive(r.shared.Now) }
+	wasJustActive := func(a *groupRouters) bool {
+		// Without carrier, the end of the adverts does not show that the router has gone.
+		return a.WasExternalJustActive(r.shared.Now) && a.resolved.firstDownLink() == ""
+	}
 	return !r.vacancy.isConfirmed() && slices.ContainsFunc(r.advertisers, wasJustActive)
 }
 

@@ -2,6 +2,7 @@ package groups_test
 
 import (
 	"net/netip"
+	"slices"
 	"testing"
 	"time"
 
@@ -89,12 +90,21 @@ func claimCompanionVIP(s *coretest.SingleNode) {
 // A router that does not know the companion's VIP must not keep it down, each time that it takes web.
 func TestCompanionServesVacantVIPs(t *testing.T) {
 	s := newActiveCompanion(t)
+	wantWatched := func(when string, want int) {
+		t.Helper()
+		all := coretest.Effects[core.WatchClaims](s.Emitted)
+		if len(all) == 0 || len(all[len(all)-1].Addrs) != want {
+			t.Errorf("%s: requests to watch for claims = %+v, want %d addresses in the last", when, all, want)
+		}
+	}
 	for range 2 {
 		advanceOutranked(s, 5)
+		wantWatched("while yielded", 1)
 		wantCompanionState(t, s, "5 s after the router took web", nodestatus.GroupYielded)
 		advanceOutranked(s, 2)
 		wantCompanionState(t, s, "7 s after the router took web", nodestatus.GroupActive)
 		s.Advance(4 * time.Second)
+		wantWatched("after the router has gone", 0)
 		probes := coretest.Effects[core.Probe](s.EffectsDuring(func() { s.Advance(3 * time.Second) }))
 		if len(probes) > 0 {
 			t.Errorf("got %d probes after the router has gone, want none", len(probes))
@@ -115,6 +125,7 @@ func TestCompanionWithLostProbes(t *testing.T) {
 	}{
 		"claim before the first advert": {0, claimCompanionVIP},
 		"answer to the first probe":     {0, answerOnce},
+		"claim while yielded":           {2, claimCompanionVIP},
 		"answer to the last probe":      {5, answerOnce},
 		"answer while serving":          {10, answerOnce},
 		"claim while serving":           {10, claimCompanionVIP},
@@ -130,6 +141,38 @@ func TestCompanionWithLostProbes(t *testing.T) {
 			s.Advance(3 * time.Second)
 			wantCompanionState(t, s, "after the router has gone", nodestatus.GroupActive)
 		})
+	}
+}
+
+// The router can hold the companion's VIP although this node receives no adverts from it.
+func TestCompanionOfAdvertiserWithoutAdverts(t *testing.T) {
+	for name, tt := range map[string]struct {
+		change func(web, companion *fsm.Group)
+		fault  func(*coretest.SingleNode)
+	}{
+		"its addresses change": {nil, func(s *coretest.SingleNode) {
+			advanceOutranked(s, 3)
+			doc := s.State.Document
+			doc.Groups = slices.Clone(doc.Groups)
+			doc.Groups[1].Addresses = []netip.Prefix{coretest.Addr, netip.MustParsePrefix("10.0.0.202/24")}
+			s.ReplaceConfig(doc)
+		}},
+		"its vrrp.interface loses carrier": {
+			func(web, _ *fsm.Group) { web.VRRP.Interface = "eth1" },
+			func(s *coretest.SingleNode) { s.Step(core.LinkChanged{Name: "eth1"}) },
+		},
+	} {
+		s := newCompanionOwner(t, tt.change, "web", companionName)
+		s.Advance(3 * time.Second)
+		wantCompanionState(t, s, "without an external router", nodestatus.GroupActive)
+		s.InUse = companionVIP
+		tt.fault(s)
+		for range 150 {
+			s.Advance(100 * time.Millisecond)
+			if s.Group(companionName).Open {
+				t.Fatalf("the companion is served beside the router after this happens to web: %s; want it down", name)
+			}
+		}
 	}
 }
 

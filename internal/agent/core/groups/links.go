@@ -128,8 +128,14 @@ func (r *linkResolution) firstDownLink() string {
 		}
 	}
 	// An owner that can neither send nor receive adverts would serve beside an external router.
-	if down, _ := r.groups.ports.IsDown(r.advertLink); down {
-		return r.advertLink
+	if r.isAdvertLinkDown() {
+		return r.vrrpSettings().Interface
 	}
 	return ""
+}
+
+// isAdvertLinkDown reports whether the group has a vrrp.interface that is down or was deleted.
+func (r *linkResolution) isAdvertLinkDown() bool {
+	down, _ := r.groups.ports.IsDown(cmp.Or(r.advertLink, r.def.VRRP.Interface))
+	return down
 }

@@ -14,6 +14,7 @@ import (
 // cluster allow.
 type groupRouters struct {
 	*groupEnv
+	resolved *linkResolution
 	conflict *conflictWatch
 	vacancy  *vacancyWatch
 	health   *groupHealth

@@ -2,10 +2,12 @@ package groups
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/vipctl"
 )
 
 const (
@@ -33,6 +35,7 @@ type vacancyWatch struct {
 	// long as an advertiser yields.
 	takenAt election.Instant
 	series  probeSeries
+	watched []vipctl.Address // as in the last core.WatchClaims
 }
 
 // A probeSeries is an unbroken sequence of probes that no host has answered.
@@ -77,13 +80,29 @@ func (w *vacancyWatch) hasLease() bool {
 		return w.shared.Now < w.lifecycle.deadline
 	}
 	_, ok := w.lease.allowedDeadline()
-	return ok && w.lifecycle.phase != idle
+	return ok && w.lifecycle.phase != idle && !w.lifecycle.deleted
 }
 
-// probeIfDue sends the next probe, or schedules it. An advertiser must have yielded.
+// needsEvidence reports whether this node must probe the VIPs, and listen for claims to them.
+func (w *vacancyWatch) needsEvidence() bool { return w.yielded > 0 && w.takenAt == 0 && w.hasLease() }
+
+// updateClaimWatch starts or stops listening for claims, which are otherwise reported only while the VIPs
+// are installed.
+func (w *vacancyWatch) updateClaimWatch() {
+	var addrs []vipctl.Address
+	if w.needsEvidence() {
+		addrs = w.resolved.addrs
+	}
+	if !slices.Equal(addrs, w.watched) {
+		w.watched = addrs
+		w.shared.Emit(core.WatchClaims{Group: w.name, Addrs: addrs})
+	}
+}
+
+// probeIfDue sends the next probe, or schedules it.
 func (w *vacancyWatch) probeIfDue() {
 	s := &w.series
-	if w.takenAt != 0 || !w.hasLease() {
+	if !w.needsEvidence() {
 		*s = probeSeries{}
 		return
 	}
@@ -129,9 +148,15 @@ func (w *vacancyWatch) markTaken() {
 // watchVacancy probes a companion's VIPs for as long as an external router holds one of its advertisers.
 func (g *group) watchVacancy() {
 	g.vacancy.setYielded(g.vrrp.countYieldedAdvertisers())
-	if g.vacancy.yielded > 0 {
-		g.vacancy.probeIfDue()
-		g.vrrp.wakeWhenUnblocked()
+	g.vacancy.updateClaimWatch()
+	if g.vacancy.yielded == 0 {
+		return
+	}
+	g.vacancy.probeIfDue()
+	g.vrrp.wakeWhenUnblocked()
+	if !g.vacancy.isConfirmed() {
+		// The yield can also end because this node no longer receives or accepts the router's adverts.
+		g.conflict.requireProbe()
 	}
 }
 
