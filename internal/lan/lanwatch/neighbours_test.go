@@ -414,6 +414,19 @@ func TestClaimsAreWatched(t *testing.T) {
 	})
 }
 
+func TestWatchClaimsOfUnheldVIP(t *testing.T) {
+	w, _, posted := newTestWatcher(t)
+	for _, addrs := range [][]vipctl.Address{onLink("eth0", web4), nil} {
+		*posted = nil
+		w.WatchClaims(core.WatchClaims{Group: "web", Addrs: addrs})
+		w.onClaim("eth0", lan.Claim{Addr: web4.Addr(), MAC: net.HardwareAddr{2, 0, 0, 0, 0, 0x99}})
+		if watched := w.watchedByLink()["eth0"]; len(watched) != len(addrs) || len(*posted) != len(addrs) {
+			t.Errorf("after WatchClaims(%v), the watched addresses = %v and the posted claims = %v, want %d of each",
+				addrs, watched, *posted, len(addrs))
+		}
+	}
+}
+
 // TestClaimsAreRateLimited checks that claims to held addresses are reported to the agent, at most
 // ten per second during a flood.
 func TestClaimsAreRateLimited(t *testing.T) {
