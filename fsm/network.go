@@ -35,6 +35,10 @@ func (g Group) AddressSettings(a netip.Addr) AddressSpec {
 	return s
 }
 
+// AdvertInterface returns the interface that the group names for its adverts, or else for its VIPs. The
+// result is empty if the group names neither.
+func (g *Group) AdvertInterface() string { return cmp.Or(g.VRRP.Interface, g.Interface) }
+
 // VRRPAddrs returns the VIPs that the group's VRRP adverts list.
 func (g Group) VRRPAddrs() []netip.Addr {
 	return slices.DeleteFunc(g.Addrs(), func(a netip.Addr) bool { return g.Specs[a].Unadvertised })

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"cmp"
 	"maps"
 	"net/netip"
 	"slices"
@@ -67,7 +66,7 @@ func changedSharedSettings(a, b *fsm.Group) (changed []string) {
 	}{
 		{"address list", !maps.Equal(slicesx.Set(a.VRRPAddrs()), slicesx.Set(b.VRRPAddrs()))},
 		{"id", x.ID != y.ID},
-		{"interface", cmp.Or(x.Interface, a.Interface) != cmp.Or(y.Interface, b.Interface)},
+		{"interface", a.AdvertInterface() != b.AdvertInterface()},
 		{"version", dropsVersion},
 		{"interval", keepsV2 && x.Interval != y.Interval},
 		{"password", keepsV2 && x.Password != y.Password},

@@ -77,21 +77,21 @@ func commandOnNode(argv []string, node string) []string {
 	return argv
 }
 
+// alwaysPassesOn reports whether the health check is a result of SelectByNode that runs nothing on the node.
+func alwaysPassesOn(node string, c *fsm.Check) bool {
+	return c.Command != nil && len(commandOnNode(c.Command.Argv, node)) == 0
+}
+
 // WithCommandsOf returns doc with each result of SelectByNode replaced by the node's own command, so that
-// its program can be looked up on that host. It omits the health checks that run nothing there, so the
-// result is only for inspection.
+// its program can be looked up on that host.
 func WithCommandsOf(node string, doc fsm.Document) fsm.Document {
-	var checks []fsm.Check
-	for _, c := range doc.Checks {
-		if c.Command != nil {
+	doc.Checks = slices.Clone(doc.Checks)
+	for i := range doc.Checks {
+		if c := &doc.Checks[i]; c.Command != nil && !alwaysPassesOn(node, c) {
 			c.Command = new(*c.Command)
 			c.Command.Argv = commandOnNode(c.Command.Argv, node)
 		}
-		if c.Command == nil || len(c.Command.Argv) > 0 {
-			checks = append(checks, c)
-		}
 	}
-	doc.Checks = checks
 	doc.Groups = slices.Clone(doc.Groups)
 	for i := range doc.Groups {
 		h := &doc.Groups[i].Hooks

@@ -56,7 +56,7 @@ func TestWithCommandsOf(t *testing.T) {
 		Checks: []fsm.Check{{Name: "app", Command: &fsm.CommandCheck{Argv: argv}}},
 		Groups: []fsm.Group{{Name: "web", Hooks: fsm.Hooks{Active: argv}}},
 	}
-	for node, want := range map[string][]string{"n1": {"/opt/a", "/opt/a"}, "n2": nil} {
+	for node, want := range map[string][]string{"n1": {"/opt/a", "/opt/a"}, "n2": {"/usr/bin/env"}} {
 		programs := slicesx.Map(WithCommandsOf(node, doc).Actions(), func(a fsm.SideEffect) string {
 			return a.Does.(fsm.CommandCheck).Argv[0]
 		})

@@ -1,7 +1,6 @@
 package config
 
 import (
-	"cmp"
 	"net/netip"
 
 	"github.com/quorate/quorate/fsm"
@@ -63,7 +62,7 @@ func (x *RouterIndex) Add(g fsm.Group) {
 	id := g.VRRP.ID
 	x.names = append(x.names, g.Name)
 	for _, p := range g.Addresses {
-		if iface := advertInterface(g); iface != "" {
+		if iface := g.AdvertInterface(); iface != "" {
 			setIfAbsent(x.byInterface, interfaceKey{id, iface, p.Addr().Is4()}, i)
 			continue
 		}
@@ -79,7 +78,7 @@ func (x *RouterIndex) Add(g fsm.Group) {
 func (x *RouterIndex) Find(id uint8, g fsm.Group) (name string, found bool) {
 	first := len(x.names)
 	for _, p := range g.Addresses {
-		if iface := advertInterface(g); iface != "" {
+		if iface := g.AdvertInterface(); iface != "" {
 			first = lowerIndex(first, x.byInterface, interfaceKey{id, iface, p.Addr().Is4()})
 			continue
 		}
@@ -93,9 +92,6 @@ func (x *RouterIndex) Find(id uint8, g fsm.Group) (name string, found bool) {
 	}
 	return x.names[first], true
 }
-
-// advertInterface returns the interface that the configuration names for the group's adverts, or "".
-func advertInterface(g fsm.Group) string { return cmp.Or(g.VRRP.Interface, g.Interface) }
 
 // lowerIndex returns m[key] if it exists and is less than i, and otherwise i.
 func lowerIndex[K comparable](i int, m map[K]int, key K) int {

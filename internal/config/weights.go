@@ -15,17 +15,19 @@ const maxScore = 254
 // interfaces cannot move it off its preferred node, even if all of them fail there. nodes is the
 // number of nodes that may own a group.
 func IneffectiveWeights(doc fsm.Document, e Election, nodes int) (out []Problem) {
-	checkWeights := map[string]int{}
+	checks := map[string]fsm.Check{}
 	for _, c := range doc.Checks {
-		checkWeights[c.Name] = c.Weight
+		checks[c.Name] = c
 	}
 	for _, g := range doc.Groups {
-		var weights []int
+		var weights []trackedWeight
+		preferred := preferredNode(g)
 		for _, name := range g.Checks {
-			weights = append(weights, checkWeights[name])
+			c := checks[name]
+			weights = append(weights, trackedWeight{c.Weight, alwaysPassesOn(preferred, &c)})
 		}
 		for _, t := range g.TrackInterfaces {
-			weights = append(weights, t.Weight)
+			weights = append(weights, trackedWeight{value: t.Weight})
 		}
 		if text, hint := checkGroupWeights(g, weights, e, nodes); text != "" {
 			out = append(out, Problem{Path: "vips." + g.Name, Text: text, Hint: hint})
@@ -34,16 +36,36 @@ func IneffectiveWeights(doc fsm.Document, e Election, nodes int) (out []Problem)
 	return out
 }
 
-func checkGroupWeights(g fsm.Group, weights []int, e Election, nodes int) (text, hint string) {
+// A trackedWeight is the weight of a health check or interface.
+type trackedWeight struct {
+	value      int
+	neverFails bool // on the group's preferred node
+}
+
+// preferredNode returns the node with the highest configured priority, or "".
+func preferredNode(g fsm.Group) (best string) {
+	for _, node := range slices.Sorted(maps.Keys(g.Priority)) {
+		if g.Priority[node] > g.Priority[best] {
+			best = node
+		}
+	}
+	return best
+}
+
+func checkGroupWeights(g fsm.Group, weights []trackedWeight, e Election, nodes int) (text, hint string) {
 	bonus := 0
-	penalty := 0
+	worst := 0 // the lowest sum of weights on the preferred node
 	for _, w := range weights {
-		bonus += max(w, 0)
-		penalty += min(w, 0)
+		bonus += max(w.value, 0)
+		if w.neverFails {
+			worst += max(w.value, 0)
+		} else {
+			worst += min(w.value, 0)
+		}
 	}
 	const removeWeight = "remove the weight so that a failure makes the node ineligible"
 	switch {
-	case bonus == 0 && penalty == 0:
+	case bonus == 0 && worst == 0:
 		return "", ""
 	case e == ElectVRRP && !g.Preempt.Yes:
 		return "the weights can never move this group, because a VRRP backup does not take over from a " +
@@ -56,7 +78,7 @@ func checkGroupWeights(g fsm.Group, weights []int, e Election, nodes int) (text,
 	if second == 0 {
 		return "", "" // there is no standby, whatever the weights
 	}
-	failing := max(first+penalty, 1)
+	failing := max(first+worst, 1)
 	healthy := min(second+bonus, maxScore)
 	if healthy > failing {
 		return "", ""

@@ -44,7 +44,7 @@ func (t *translation) addChecks(g *group, uses []trackerUse) {
 	if len(t.errs) > 0 {
 		return // a limit was exceeded
 	}
-	variants := groupBy(uses, trackerUse.settings)
+	variants := slicesx.GroupBy(uses, trackerUse.settings)
 	differs := func(variant []trackerUse) bool { return !t.isSameOnAllNodes(g, variant) }
 	if first := uses[0]; first.argv == nil && slices.ContainsFunc(variants, differs) {
 		t.dropsSetting = true
@@ -58,6 +58,7 @@ func (t *translation) addChecks(g *group, uses []trackerUse) {
 		c := variant[0].healthCheck()
 		if differs(variant) {
 			c = t.checkByNode(g, variant)
+			t.reportForeignUser(g, variant[0], uses)
 		}
 		t.addCheck(g, variant[0], c)
 	}
@@ -91,6 +92,18 @@ func (t *translation) checkByNode(g *group, uses []trackerUse) fsm.Check {
 	return c
 }
 
+// reportForeignUser reports a node that has to start the health check for u as a user whom its own file
+// does not name. uses has the references of all nodes to the tracker.
+func (t *translation) reportForeignUser(g *group, u trackerUse, uses []trackerUse) {
+	for _, n := range t.ownersOf(g) {
+		hasUser := slices.ContainsFunc(uses, func(o trackerUse) bool { return o.node == n && o.user == u.user })
+		if !hasUser && u.settings().user != "root" {
+			t.report(u.stmt, Decision, "its health check starts as user %s on %s too, and fails there unless that "+
+				"user exists; create the user, or use the same one on all nodes", u.user, n.name)
+		}
+	}
+}
+
 // offsetWeight lowers the priority of node n by the positive weight of another node's script, whose health
 // check always passes on n.
 func (t *translation) offsetWeight(g *group, n *node, other trackerUse) {
@@ -99,8 +112,8 @@ func (t *translation) offsetWeight(g *group, n *node, other trackerUse) {
 	if priority < 1 {
 		t.dropsSetting = true
 		t.report(other.stmt, Decision, "its weight of %d also counts on %s, whose priority in %s is too low to offset "+
-			"that; raise the priorities of the other nodes by %d, or use a negative weight",
-			other.weight, n.name, g.origin.name, 1-priority)
+			"that; use negative weights, or raise the priority in all files by the same amount and import again",
+			other.weight, n.name, g.origin.name)
 		return
 	}
 	t.report(other.stmt, Changed, "this health check always passes on %s, so the priority of %[1]s is lowered by "+
@@ -126,18 +139,4 @@ func (t *translation) addCheck(g *group, u trackerUse, c fsm.Check) {
 		g.unweightedChecks = append(g.unweightedChecks, same.Name)
 		t.releaseWhenAllFail(g)
 	}
-}
-
-// groupBy partitions the items by key, in order of first occurrence.
-func groupBy[T any, K comparable](all []T, keyOf func(T) K) (out [][]T) {
-	index := map[K]int{}
-	for _, item := range all {
-		key := keyOf(item)
-		if _, seen := index[key]; !seen {
-			index[key] = len(out)
-			out = append(out, nil)
-		}
-		out[index[key]] = append(out[index[key]], item)
-	}
-	return out
 }

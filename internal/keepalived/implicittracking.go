@@ -22,7 +22,7 @@ func (t *translation) shareFaults(s *statement, members []*group) {
 	for _, g := range members {
 		all = append(append(all, g), g.companions...)
 	}
-	checks, interfaces := faultSources(all)
+	checks, interfaces := faultSources(members)
 	hasOtherOwners := slices.ContainsFunc(members, func(g *group) bool {
 		return !slices.Equal(t.ownersOf(g), t.ownersOf(members[0]))
 	})
@@ -53,12 +53,16 @@ func (t *translation) reportUnsharedFaults(s *statement, what string) {
 		"backup hook instead of the fault hook, and stay up if no node is healthy", what)
 }
 
-// faultSources returns the health checks and the interfaces whose failure is a fault of one of the groups.
-// An empty name stands for an interface that each node selects by subnet.
+// faultSources returns the health checks and the interfaces whose failure is a fault of one of the groups
+// or their companions. An empty name stands for an interface that each node selects by subnet.
 func faultSources(groups []*group) (checks, interfaces []string) {
 	for _, g := range groups {
 		checks = append(checks, g.unweightedChecks...)
-		interfaces = append(interfaces, g.ownInterfaces()...)
+		own := g.ownInterfaces()
+		for _, c := range g.companions {
+			own = append(own, c.ownInterfaces()...)
+		}
+		interfaces = append(interfaces, slicesx.Difference(own, g.origin.untrackedInterfaces())...)
 		for _, track := range g.TrackInterfaces {
 			if track.Weight == 0 {
 				interfaces = append(interfaces, track.Interface)
@@ -73,6 +77,21 @@ func (g *group) ownInterfaces() []string {
 	names := slicesx.Map(g.Addrs(), g.InterfaceOf)
 	if g.VRRP.Interface != "" {
 		names = append(names, g.VRRP.Interface)
+	}
+	return names
+}
+
+// untrackedInterfaces returns the interfaces whose carrier keepalived was told to ignore.
+func (m *mergedInstance) untrackedInterfaces() (names []string) {
+	for _, in := range m.instances {
+		if in.stmt.contains("dont_track_primary") {
+			names = append(names, in.iface)
+		}
+		for _, v := range slices.Concat(in.vips, in.excluded) {
+			if v.spec.Interface != "" && slices.Contains(v.stmt.words, "no_track") {
+				names = append(names, v.spec.Interface)
+			}
+		}
 	}
 	return names
 }

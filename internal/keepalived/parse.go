@@ -25,6 +25,11 @@ type statement struct {
 
 func (s *statement) keyword() string { return s.words[0] }
 
+// contains reports whether the block of s has the keyword, even if that is not imported.
+func (s *statement) contains(keyword string) bool {
+	return slices.ContainsFunc(s.block, func(inner *statement) bool { return inner.keyword() == keyword })
+}
+
 // arg returns argument n, counting from 0. It returns "" if there are fewer arguments or s is nil.
 func (s *statement) arg(n int) string {
 	if s != nil && n+1 < len(s.words) {

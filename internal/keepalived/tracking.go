@@ -75,7 +75,7 @@ func (t *translation) addTracking(m *mergedInstance, g *group) {
 			}
 		}
 	}
-	for _, same := range groupBy(dedupe(uses), func(u trackerUse) trackerKey { return u.trackerKey }) {
+	for _, same := range slicesx.GroupBy(dedupe(uses), func(u trackerUse) trackerKey { return u.trackerKey }) {
 		t.addChecks(g, same)
 	}
 }

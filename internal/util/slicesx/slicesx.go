@@ -50,3 +50,17 @@ func Map[T, U any](s []T, f func(T) U) []U {
 	}
 	return out
 }
+
+// GroupBy partitions the items by key, in order of first occurrence.
+func GroupBy[T any, K comparable](all []T, keyOf func(T) K) (out [][]T) {
+	index := map[K]int{}
+	for _, item := range all {
+		key := keyOf(item)
+		if _, seen := index[key]; !seen {
+			index[key] = len(out)
+			out = append(out, nil)
+		}
+		out[index[key]] = append(out[index[key]], item)
+	}
+	return out
+}
