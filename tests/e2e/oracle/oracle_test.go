@@ -129,7 +129,13 @@ var onlyLastScript = cmp.Transformer("last", func(scripts map[string]scriptRuns)
 // compare waits until both sites have settled. It returns keepalived's state, and how quorate's differs.
 func compare(original, imported *site, opts ...cmp.Option) (want state, diff string) {
 	want = original.settle()
-	return want, imported.await(0, func(got state) string { return cmp.Diff(want, got, opts...) })
+	diff = imported.await(0, func(got state) string { return cmp.Diff(want, got, opts...) })
+	for vip, holders := range imported.observe().Holding {
+		if diff != "" && len(holders) > 1 { // no retry may cover this
+			imported.t.Errorf("%v still hold %s after %v, want at most one node", holders, vip, patience)
+		}
+	}
+	return want, diff
 }
 
 // forbidTwoOwners fails the test if both servers ever answer for 10.0.0.200 at once.
