@@ -127,10 +127,9 @@ type VRRPSpeaker interface {
 	// SetClusterSources replaces the list of addresses from which the other nodes of the cluster
 	// send adverts, on any interface.
 	SetClusterSources(sources []netip.Addr)
-	// Advertise sends one advert for addrs, which are all of one address family, or one advert per
-	// VRRP version in use. The priority is sent unchanged; priority 0 means that no node holds the
-	// group.
-	Advertise(link string, v fsm.VRRP, addrs []netip.Addr) error
+	// Advertise sends one advert of the virtual router for each VRRP version in use. v.Priority is
+	// sent unchanged; priority 0 means that no node holds the group.
+	Advertise(r core.VirtualRouter, v fsm.VRRP) error
 }
 
 // A BGPSpeaker announces VIPs to the routers of a fabric. Announce replaces the group's previous

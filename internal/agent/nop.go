@@ -57,4 +57,4 @@ func (Nop) Probe(context.Context, string, []netip.Addr) (a netip.Addr, m net.Har
 
 func (Nop) WatchAdverts(fsm.Group, []vipctl.Address) error { return nil }
 func (Nop) SetClusterSources([]netip.Addr)                 {}
-func (Nop) Advertise(string, fsm.VRRP, []netip.Addr) error { return nil }
+func (Nop) Advertise(core.VirtualRouter, fsm.VRRP) error   { return nil }

@@ -309,35 +309,23 @@ func (s *Speaker) primarySource(key port, r *virtualRouter) netip.Addr {
 	return s.sources[route{port: key}]
 }
 
-// Advertise sends one advert per configured version for addrs, which must be of one family. It
-// sends v.Priority unchanged; priority 0 signals that the group has been released.
-func (s *Speaker) Advertise(link string, v fsm.VRRP, addrs []netip.Addr) error {
-	vips := make([]vipctl.Address, 0, len(addrs))
-	for _, a := range addrs {
-		vips = append(vips, vipctl.Address{Link: link, Prefix: netip.PrefixFrom(a, a.BitLen())})
+// Advertise sends one advert of r for each configured version. It sends v.Priority unchanged;
+// priority 0 signals that the group has been released.
+func (s *Speaker) Advertise(r core.VirtualRouter, v fsm.VRRP) error {
+	path := wire.Path{Device: r.Link, Family: r.Family, Peers: unicastPeers(v, r.Family)}
+	key := routerKey{port{r.Link, r.Family}, r.VRID}
+	if s.hasVirtualMAC(key) {
+		path.Via, _ = s.cfg.Via(key.link, key.family, key.vrid)
 	}
-	routers, err := core.VirtualRouters(v, vips)
-	if err != nil {
-		return err
+	var messages []wire.EncodeFunc
+	for _, a := range r.Adverts(vrrpcompat.Priority(v.Priority)) {
+		messages = append(messages, func(dst []byte, from, to netip.Addr) ([]byte, error) {
+			return a.AppendTo(dst, from, to, s.checksumFor(key, v, to))
+		})
 	}
-	var errs []error
-	for _, r := range routers {
-		path := wire.Path{Device: link, Family: r.Family, Peers: unicastPeers(v, r.Family)}
-		key := routerKey{port{link, r.Family}, r.VRID}
-		if s.hasVirtualMAC(key) {
-			path.Via, _ = s.cfg.Via(key.link, key.family, key.vrid)
-		}
-		var messages []wire.EncodeFunc
-		for _, a := range r.Adverts(vrrpcompat.Priority(v.Priority)) {
-			messages = append(messages, func(dst []byte, from, to netip.Addr) ([]byte, error) {
-				return a.AppendTo(dst, from, to, s.checksumFor(key, v, to))
-			})
-		}
-		err := s.transport.Send(path, messages...)
-		s.adverts.Sent(uint8(key.vrid), err)
-		errs = append(errs, err)
-	}
-	return errors.Join(errs...)
+	err := s.transport.Send(path, messages...)
+	s.adverts.Sent(uint8(key.vrid), err)
+	return err
 }
 
 func (s *Speaker) hasVirtualMAC(key routerKey) bool {

@@ -55,4 +55,4 @@ func (h noopHost) Reconcile(
 // A listenOnlySpeaker receives adverts but never sends any.
 type listenOnlySpeaker struct{ *vrrpspeaker.Speaker }
 
-func (listenOnlySpeaker) Advertise(string, fsm.VRRP, []netip.Addr) error { return nil }
+func (listenOnlySpeaker) Advertise(core.VirtualRouter, fsm.VRRP) error { return nil }

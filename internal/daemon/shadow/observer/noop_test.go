@@ -31,7 +31,7 @@ func TestShadowHostIsReadOnly(t *testing.T) {
 		t.Errorf("the host methods available in shadow mode = %v, want %v", names, want)
 	}
 	speaker := listenOnlySpeaker{&vrrpspeaker.Speaker{}} // has no socket, so it cannot really send
-	if err := speaker.Advertise("eth0", fsm.VRRP{ID: 51}, nil); err != nil {
+	if err := speaker.Advertise(core.VirtualRouter{Link: "eth0"}, fsm.VRRP{ID: 51}); err != nil {
 		t.Errorf("Advertise in shadow mode = %v, want nil", err)
 	}
 }
