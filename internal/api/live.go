@@ -61,11 +61,11 @@ type LiveEvents struct {
 //   - `silent`, with an error, while the agent loop does not respond
 type viewer struct {
 	*handler
-	out          http.ResponseWriter
-	ctrl         *http.ResponseController
-	lastStatus   time.Time // when the last status was sent; zero if one is due
-	index        uint64    // log index up to which events were sent
-	eventsFailed bool      // an error was last sent instead of events
+	out         http.ResponseWriter
+	ctrl        *http.ResponseController
+	lastStatus  time.Time // when the last status was sent; zero if one is due
+	index       uint64    // log index up to which events were sent
+	eventsError string    // the error that was last sent instead of events, if any
 }
 
 // handleLive streams updates to a viewer until it disconnects.
@@ -101,7 +101,7 @@ func (v *viewer) sendUpdate(ctx context.Context) error {
 		return v.send("silent", errorResponse{err.Error()})
 	}
 	before := v.index
-	if err := v.sendEvents(); err != nil {
+	if err := v.sendEvents(st); err != nil {
 		return err
 	}
 	if v.index != before || time.Since(v.lastStatus) >= liveStatusInterval {
@@ -144,20 +144,23 @@ func (v *viewer) buildStatus(ctx context.Context, st nodestatus.Status) LiveStat
 }
 
 // sendEvents sends the events that the viewer has not received yet.
-func (v *viewer) sendEvents() error {
+func (v *viewer) sendEvents(st nodestatus.Status) error {
 	e, err := v.agent.Events(v.index)
 	if err != nil {
-		if v.eventsFailed {
+		if diagnose.AwaitsQuorum(st) {
+			err = errNoQuorumSinceStartup // the headline has the cause
+		}
+		if v.eventsError == err.Error() {
 			return nil
 		}
-		v.eventsFailed = true
+		v.eventsError = err.Error()
 		v.index = 0
 		return v.send("events", errorResponse{err.Error()})
 	}
 	// The client is ahead of the log, so its index must come from a different cluster.
 	if e.Index < v.index {
 		v.index = 0
-		return v.sendEvents()
+		return v.sendEvents(st)
 	}
 	if len(e.Events) == 0 && v.index > 0 {
 		return nil
@@ -169,7 +172,7 @@ func (v *viewer) sendEvents() error {
 		}
 	}
 	v.index = e.Index
-	v.eventsFailed = false
+	v.eventsError = ""
 	return v.send("events", out)
 }
 

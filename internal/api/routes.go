@@ -46,7 +46,7 @@ func (h *handler) mux() http.Handler {
 			r = r.WithContext(ctx)
 			r.Body = http.MaxBytesReader(w, r.Body, cmp.Or(rt.bodyLimit, maxBodySize))
 			body, err := handle(r)
-			h.writeResponse(w, cmp.Or(rt.successCode, http.StatusOK), body, err)
+			h.writeResponse(w, cmp.Or(rt.successCode, http.StatusOK), body, h.explainEmptyState(ctx, err))
 		}))
 	}
 	for rt, handle := range h.rawRoutes() {

@@ -220,6 +220,7 @@ func (n *memberNode) compareDocument(file *config.Config) []string {
 	if n.isClusterFormed() {
 		return nil
 	}
-	return n.reloader.requireRestart(file.Document, "the ones that this node would form the cluster with",
-		"restart the daemon: the cluster is not formed yet")
+	return n.reloader.requireRestart(file.Document, "the ones that this node started with",
+		"no quorum since startup: to form a new cluster with them, restart the daemon; "+
+			"in an existing cluster, restore the quorum and run `quorate apply FILE`")
 }

@@ -36,7 +36,7 @@ func TestDiffConfig(t *testing.T) {
 		{"http", func(c *config.Config) { c.HTTP = "127.0.0.1:7952" }, true, ""},
 		{"http", func(c *config.Config) { c.HTTP = "0.0.0.0:7951" }, true, "restart the daemon: the port is in use"},
 		{"peers", func(c *config.Config) { c.Peers = nil }, true, ""},
-		{"peers", func(c *config.Config) { c.Peers = nil }, false, "the cluster is not formed yet"},
+		{"peers", func(c *config.Config) { c.Peers = nil }, false, "no quorum since startup"},
 		{"cluster", func(c *config.Config) { c.Cluster = "test" }, true, "restart"},
 		{"node", func(c *config.Config) { c.Node = "n2" }, true, "restart"},
 		{"address", func(c *config.Config) { c.Address = netip.MustParseAddrPort("10.0.0.2:7950") }, true, "restart"},
