@@ -33,7 +33,8 @@ const exampleRoot = "QUORATE_TEST_ROOT"
 func TestMain(m *testing.M) {
 	root := os.Getenv(exampleRoot)
 	if root == "" {
-		time.Local = time.UTC // for the golden files
+		time.Local = time.UTC              // for the golden files
+		defaultWitnessDir = "/nonexistent" // ignore a witness on the developer's machine
 		os.Exit(m.Run())
 	}
 	defaultConfig = root + defaultConfig

@@ -18,6 +18,7 @@ import (
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/termui"
 	"github.com/quorate/quorate/internal/util/syncx"
+	"github.com/quorate/quorate/internal/witness/server"
 )
 
 // A statusReport is the JSON output of `quorate status`.
@@ -34,6 +35,9 @@ type statusReport struct {
 	Error string `json:"error,omitempty"`
 	// The state of this host, as determined without the daemon.
 	Host *stale.Report `json:"host,omitempty"`
+	// The shared witness on this host, if there is one. On a host without a node, verdict and findings
+	// describe the witness, and cluster and all later fields are absent.
+	SharedWitness *server.Status `json:"shared_witness,omitempty"`
 	*nodestatus.Status
 
 	findings []diagnose.Finding // for the text output
@@ -74,7 +78,10 @@ not the owner. A standby therefore shows backup. SERVICE appears if a group has 
 hook. SINCE is the last change of owner, or the start of the outage if the VIP is down.
 
 If the daemon does not respond, the command shows the state that it left on this host (requires
-root). The exit code is 1 in that case, and when this node has no quorum.`,
+root). The exit code is 1 in that case, and when this node has no quorum.
+
+On the host of a shared witness, the command describes the witness, and the exit code is 0 if it
+responds. If the host is also a node, the witness appears only as a note.`,
 		Example: `  quorate status
   quorate status --json | jq '.vips[].owner'
   quorate status --wait   # between the restarts of two nodes
@@ -85,11 +92,22 @@ root). The exit code is 1 in that case, and when this node has no quorum.`,
 	c.Flags().Var(durationFlag(&wait, 0), "wait",
 		"wait up to this long ("+defaultWait+" if omitted) until it is safe to stop any node; exit with status 1 on timeout")
 	c.Flag("wait").NoOptDefVal = defaultWait
+	var witness *server.Status
 	return bindDaemonCommand(c, daemonCommand[statusReport]{
 		request: func(ctx context.Context, client *api.Client, _ []string) (statusReport, error) {
-			return requestStatus(ctx, client, wait)
+			witness = inspectLocalWitness(ctx, c)
+			if isWitnessOnly(witness) {
+				return newWitnessReport(witness), nil
+			}
+			r, err := requestStatus(ctx, client, wait)
+			r.SharedWitness = witness
+			return r, err
 		},
-		offline: offlineStatus,
+		offline: func(ctx context.Context, t *daemonTarget, cause error) (statusReport, error) {
+			r, err := offlineStatus(ctx, t, cause)
+			r.SharedWitness = witness
+			return r, err
+		},
 		render:  renderStatus,
 		exitErr: func(r statusReport) error { return statusExitError(r, wait > 0) },
 	})
@@ -137,11 +155,18 @@ func offlineStatus(_ context.Context, t *daemonTarget, cause error) (statusRepor
 }
 
 func renderStatus(p *termui.Page, r statusReport) {
-	if r.Host != nil {
-		render.WriteDaemonDown(p, r.findings[0], *r.Host)
+	switch {
+	case r.isAboutWitness():
+		render.WriteWitnessStatus(p, r.SharedWitness)
 		return
+	case r.Host != nil:
+		render.WriteDaemonDown(p, r.findings[0], *r.Host)
+	default:
+		render.WriteStatus(p, *r.Status, r.findings)
 	}
-	render.WriteStatus(p, *r.Status, r.findings)
+	if w := r.SharedWitness; w != nil && w.State != server.StateUnknown {
+		render.WriteWitnessNote(p, w)
+	}
 }
 
 // statusExitError returns an error if the command must fail after it has printed r. waiting is true
@@ -149,6 +174,9 @@ func renderStatus(p *termui.Page, r statusReport) {
 func statusExitError(r statusReport, waiting bool) error {
 	if waiting && r.Wait != "" {
 		return fmt.Errorf("do not stop another node yet: %s", r.Wait)
+	}
+	if r.isAboutWitness() {
+		return errReportedIf(r.SharedWitness.State != server.StateRunning)
 	}
 	if r.Host != nil { // the daemon did not respond, so there is no status
 		return errReported

@@ -33,6 +33,14 @@ var (
 // Start returns the instruction to start the service.
 func (s Service) Start() string { return s.instruction("start", "start") }
 
+// StartWitness is like Witness.Start, but names the command if there is no systemd unit.
+func StartWitness() string {
+	if host.withoutSystemd {
+		return "start `quorate witness` with the same flags as before"
+	}
+	return Witness.Start()
+}
+
 // Stop returns the instruction to stop the service.
 func (s Service) Stop() string { return s.instruction("stop", "stop") }
 

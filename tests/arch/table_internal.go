@@ -133,7 +133,7 @@ var internalPackages = []packageSpec{
 		path:  "internal/cli/render",
 		layer: layerInternal,
 		peerImports: []string{"internal/api", "internal/cli/timing", "internal/doctor", "internal/doctor/diagnose",
-			"internal/host/stale", "internal/termui"},
+			"internal/host/stale", "internal/termui", "internal/witness/server"},
 		purpose: "the human-readable output of the command line",
 	},
 	{

@@ -66,6 +66,9 @@ func (s *Server) listenControl(ctx context.Context) func() error {
 	}
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /v1/clusters", s.handleList)
+	mux.HandleFunc("GET /v1/disk-problem", func(out http.ResponseWriter, _ *http.Request) {
+		writeJSONResponse(out, s.store.diskProblem(), nil)
+	})
 	mux.HandleFunc("DELETE /v1/clusters/{which}", func(out http.ResponseWriter, req *http.Request) {
 		c, err := s.forgetByName(req.PathValue("which"), req.FormValue("force") == "true")
 		writeJSONResponse(out, c, err)
