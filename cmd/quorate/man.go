@@ -21,6 +21,7 @@ func newManCommand() *cobra.Command {
 				return fmt.Errorf("create the man page directory: %w", err)
 			}
 			cmd.Root().DisableAutoGenTag = true
+			cmd.Root().Long += "\n" + rootEpilogue
 			header := &doc.GenManHeader{Section: "1", Source: "quorate " + version, Manual: "User commands"}
 			if err := doc.GenManTree(cmd.Root(), header, args[0]); err != nil {
 				return fmt.Errorf("write the man pages: %w", err)
