@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"regexp"
 	"slices"
 	"time"
 
@@ -15,8 +16,8 @@ import (
 )
 
 const (
-	// liveInterval is the time between updates to a viewer. It is short enough to show leases
-	// counting down.
+	// liveInterval is the time between updates to a viewer. It is short enough to show a failover
+	// as it happens.
 	liveInterval = 200 * time.Millisecond
 	// liveStatusInterval is the maximum time between full status messages on /v1/live. In between,
 	// a client receives only lease updates unless there are new events.
@@ -36,6 +37,11 @@ type LiveStatus struct {
 	Summary string           `json:"what"`
 	Advice  string           `json:"do,omitempty"`
 	Basis   string           `json:"basis"`
+	// Whether the VIPs are up and whether a failover would work; absent in shadow mode and with
+	// election: vrrp.
+	Headline string `json:"headline,omitempty"`
+	// The prefix that turns the page of a finding into a link.
+	ManualURL string `json:"manual_url"`
 	// Most severe first; the first one is also in Summary.
 	Findings        []nodestatus.Finding `json:"findings"`
 	Status          nodestatus.Status    `json:"status"`
@@ -117,6 +123,10 @@ func (v *viewer) sendUpdate(ctx context.Context) error {
 	return v.send("leases", remaining)
 }
 
+// remainingLease matches the part of a summary's basis that the page omits. When it is refreshed every
+// second, it looks like a countdown to a failure.
+var remainingLease = regexp.MustCompile(`, at least [^;]+ remaining`)
+
 // buildStatus returns the `status` message for st, including its findings and summary.
 func (v *viewer) buildStatus(ctx context.Context, st nodestatus.Status) LiveStatus {
 	found := diagnose.Findings(st)
@@ -126,7 +136,9 @@ func (v *viewer) buildStatus(ctx context.Context, st nodestatus.Status) LiveStat
 		Verdict:         sum.Verdict,
 		Summary:         sum.Message,
 		Advice:          sum.Advice,
-		Basis:           sum.Basis,
+		Basis:           remainingLease.ReplaceAllString(sum.Basis, ""),
+		Headline:        headline(&st, sum.Verdict),
+		ManualURL:       finding.ManualBaseURL,
 		Findings:        diagnose.EncodeForStatus(found),
 		Status:          st,
 		ExternalRouters: []VRRPNeighbour{},

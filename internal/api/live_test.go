@@ -92,12 +92,15 @@ func TestLive(t *testing.T) {
 		t.Errorf("first events message = %+v, want After 0, Index 7, 1 event and a description of owner-lost", past)
 	}
 	var now struct {
-		Verdict, What string
-		Status        nodestatus.Status
+		Verdict, What, Basis string
+		Status               nodestatus.Status
 	}
 	w.next("status", &now)
 	if now.Verdict != "ok" || now.What == "" || now.Status.VIPs[0].Owner != "n1" {
 		t.Errorf("first status message = %+v, want the verdict ok, a summary and the owner n1", now)
+	}
+	if !strings.Contains(now.Basis, "lease") || strings.Contains(now.Basis, "231") {
+		t.Errorf("basis = %q, want the lease without the remaining 231 ms", now.Basis)
 	}
 	var left map[string]float64
 	w.next("leases", &left)

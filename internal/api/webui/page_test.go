@@ -1,6 +1,7 @@
 package webui
 
 import (
+	"encoding/hex"
 	"io/fs"
 	"net/http"
 	"net/http/httptest"
@@ -48,6 +49,21 @@ func TestFiles(t *testing.T) {
 			if at := "/page/" + strings.TrimPrefix(m[1]+m[2], "page/"); get(at).Code != http.StatusOK {
 				t.Errorf("%s refers to %s, which is not served", path, at)
 			}
+		}
+	}
+}
+
+// TestNodeColours checks that no node has the green, amber, red or magenta of a severity.
+func TestNodeColours(t *testing.T) {
+	css := must.Get(files.ReadFile("static/page.css"))(t)
+	colours := regexp.MustCompile(`--n\d: #(\w{6})`).FindAllStringSubmatch(string(css), -1)
+	if len(colours) == 0 {
+		t.Fatal("page.css defines no node colours, want --n0 and following")
+	}
+	for _, m := range colours {
+		rgb := must.Get(hex.DecodeString(m[1]))(t)
+		if rgb[2] <= max(rgb[0], rgb[1]) {
+			t.Errorf("page.css has %s, want a colour in which blue dominates", m[0])
 		}
 	}
 }

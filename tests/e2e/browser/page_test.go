@@ -293,12 +293,15 @@ func TestPage(t *testing.T) {
 			v.LeaseRecordMS = 0
 		}
 	})
-	until(t, b, `/^OUTAGE no quorum/.test(document.querySelector('h1').innerText)`)
-	until(t, b, `/^outage: no quorum/.test(document.querySelector('#said').textContent)`)
+	until(t, b, `document.querySelector('h1').innerText == 'OUTAGE n1 cannot tell whether the VIPs are up'`)
+	until(t, b, `/^no quorum/.test(document.querySelector('#cause').innerText)`)
+	until(t, b, `document.querySelector('#cause a').href.endsWith('/blob/main/docs/findings.md#quorum')`)
+	until(t, b, `/^outage: n1 cannot tell.* no quorum/.test(document.querySelector('#said').textContent)`)
 	saveScreenshots(t, b, "no-quorum")
 
 	n.change(func() { n.err = errors.New("the loop hangs") })
 	until(t, b, `/^NO ANSWER the daemon on n1 is running but does not respond/.test(document.querySelector('h1').innerText)`)
+	until(t, b, `document.querySelector('#cause').innerText == ''`)
 	checkConsoleEmpty(t, b)
 	stopServer()
 	until(t, b, `/^NO ANSWER no data from n1 for/.test(document.querySelector('h1').innerText)`)
@@ -346,9 +349,30 @@ func TestIsolatedNode(t *testing.T) {
 	b, stopServer := openPage(t, n)
 	defer stopServer()
 	until(t, b, fmt.Sprintf(`document.querySelectorAll('#groups li.unknown').length == %d`, len(n.status.VIPs)))
-	until(t, b, `/no quorum/.test(document.title) && !/VIP (is )?down/.test(document.body.innerText)`)
+	until(t, b, `/cannot tell/.test(document.title) && !/VIP (is )?down/.test(document.body.innerText)`)
+	until(t, b, `/n1, now unknown/.test(document.querySelector('.lane[data-key=web]').innerText)`)
 
 	// A node that is starting has no findings about groups.
 	n.change(func() { n.status.Starting = true })
-	until(t, b, `/just started/.test(document.title) && !/VIP (is )?down/.test(document.body.innerText)`)
+	until(t, b, `/just started/.test(document.body.innerText) && !/VIPs? (is |are )?down/.test(document.body.innerText)`)
+}
+
+// TestNoFailover checks the page while a failover would not work, and after a restart without quorum.
+func TestNoFailover(t *testing.T) {
+	tier.Long(t)
+	n := healthyNode(time.Now())
+	n.status.VIPs[2].Forecast = &nodestatus.Forecast{
+		IfFails: nodestatus.Outcome{Result: nodestatus.ResultDown, Reason: "no standby"},
+	}
+	b, stopServer := openPage(t, n)
+	defer stopServer()
+	until(t, b, `document.title.endsWith('all VIPs are up; the next failover of web would not work')`)
+	until(t, b, `document.querySelector('#groups .risk').innerText == 'If n1 fails, the VIPs go down: no standby.'`)
+
+	n.change(func() {
+		n.status = nodestatus.Status{Node: "n1"}
+		n.status.Formation = &nodestatus.FormationStatus{AwaitingQuorum: true}
+	})
+	until(t, b, `/no quorum since startup.*listed once this node has a quorum/s.test(document.body.innerText)`)
+	checkConsoleEmpty(t, b)
 }

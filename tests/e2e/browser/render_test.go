@@ -54,13 +54,21 @@ func incident(now time.Time) object {
 		"verdict":        "warning",
 		"what":           "the check `postgres` fails on n2",
 		"do":             "run `quorate explain database`",
+		"headline":       "all VIPs are up; the next failover would not work",
+		"manual_url":     "/manual/",
 		"basis":          "",
 		"outside":        []object{},
 		"unknown_groups": []string{"web"},
 		"findings": []object{
-			{"id": "cause", "grade": "warning", "what": "the headline"},
+			{
+				"id": "cause", "grade": "warning", "what": "the check `postgres` fails on n2",
+				"consequences": []string{"no standby"},
+			},
 			{"id": "effect", "grade": "warning", "what": "a consequence", "caused_by": []string{"cause"}},
-			{"id": "other", "grade": "warning", "what": "n3 is drained", "do": "run `quorate undrain n3`"},
+			{
+				"id": "other", "grade": "warning", "what": "n3 is drained", "do": "run `quorate undrain n3`",
+				"page": "docs/findings.md#standby", "consequences": []string{"n3 takes no group"},
+			},
 		},
 		"status": object{"node": "n1", "leader": "n2", "lease_ms": 250, "members": members, "vips": []object{
 			{
@@ -97,14 +105,19 @@ func TestIncident(t *testing.T) {
 			return other != count && a.left < b.right && b.left < a.right && a.top < b.bottom && b.top < a.bottom;
 		}))`
 	for _, tc := range []struct{ name, expression, want string }{
-		{"title", "document.title", "WARNING: the check postgres fails on n2"},
-		{"commands", texts("code"), "postgres|quorate explain database|quorate undrain n3|" + hostileName},
+		{"title", "document.title", "WARNING: all VIPs are up; the next failover would not work"},
+		{"first sections", texts("main > section:nth-child(-n+2) h2"), "Groups|Other findings"},
+		{"finding IDs", texts(".finding-id"), "[cause]|[other]"},
+		{"link", "document.querySelector('#finding-list a').getAttribute('href')", "/manual/docs/findings.md#standby"},
+		{"consequences of the first finding", texts("#cause .consequence"), "consequence: no standby"},
+		{"other consequences", texts("#finding-list .consequence"), "consequence: n3 takes no group"},
+		{"commands", texts("code"), "postgres|quorate explain database|" + hostileName + "|quorate undrain n3"},
 		{"page has backticks", "document.body.innerText.includes('`')", "false"},
 		{"number of other findings", "document.querySelector('#finding-list').children.length", "1"},
 		{"owners", texts("#groups span:has(.chip)"), "n2 unhealthy|n1 state unknown"},
 		{"first problem", texts("#groups p:first-of-type"), "On n2: a health check is failing"},
 		{"paths", texts("#nodes .soft div"), "10.0.0.2:7950 down|10.1.0.2:7950 up"},
-		{"leases", texts("#groups .lease"), "200 ms left|unknown"},
+		{"leases", texts("#groups .lease"), "lease valid|lease unknown"},
 		{"page shows a VIP as down", "document.body.innerText.includes('VIP down')", "false"},
 		{"page mentions VRRP", "document.body.innerText.includes('VRRP')", "false"},
 		{"counters of the cluster's lane", texts(`.lane[data-key=" cluster"] .count`), "×2"},
@@ -164,4 +177,15 @@ func TestNodeAddressOnPhone(t *testing.T) {
 	}
 	checkConsoleEmpty(t, b)
 	saveScreenshots(t, b, "addresses")
+}
+
+// TestWithoutHeadline checks that the first finding takes the place of the headline on a node that
+// has none, such as a standalone VRRP router.
+func TestWithoutHeadline(t *testing.T) {
+	tier.Long(t)
+	live := incident(time.Now())
+	delete(live, "headline")
+	b := openStream(t, live, nil)
+	until(t, b, `document.title == 'WARNING: the check postgres fails on n2'`)
+	until(t, b, `document.querySelector('#cause .message').innerText == '[cause]'`)
 }

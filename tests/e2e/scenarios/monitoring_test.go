@@ -53,11 +53,11 @@ func TestObserve(t *testing.T) {
 		}
 		return err == nil
 	})
-	must.Do(t, b.WaitFor(`/^OK /.test(document.querySelector('h1').innerText)`, limit))
+	must.Do(t, b.WaitFor(`/^OK .*failover would work/.test(document.querySelector('h1').innerText)`, limit))
 	must.Do(t, b.WaitFor(fmt.Sprintf(`document.querySelector('#groups .chip').textContent == %q`, owner.Name), limit))
 
 	must.Do(t, owner.Process().Kill())
-	must.Do(t, b.WaitFor(fmt.Sprintf(`/node %s .* is unreachable/.test(document.querySelector('h1').innerText)`,
+	must.Do(t, b.WaitFor(fmt.Sprintf(`/node %s .* is unreachable/.test(document.querySelector('#cause').innerText)`,
 		owner.Name), limit))
 	const lostEvent = `document.querySelector('.event[aria-label*=owner-lost]')`
 	must.Do(t, b.WaitFor(`/owner-lost.*without an owner/s.test(`+lostEvent+`?.innerText)`, limit))

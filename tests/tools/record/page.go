@@ -35,6 +35,9 @@ func (r *recorder) screenshot(ctx context.Context, n *lab.Node) error {
 		`!document.querySelector('#change').hidden`, pageTimeout); err != nil {
 		return err
 	}
+	if _, err := b.Eval("scrollTo(0, 0)"); err != nil { // the selection has scrolled past the headline
+		return err
+	}
 	for _, viewport := range browser.Viewports {
 		fmt.Println("page", viewport.Name)
 		png, err := b.Screenshot(viewport, viewport.Phone)

@@ -42,7 +42,7 @@ export function sync(parent, items, key, show, make) {
       next.dataset.shown = shown;
       const focused = e?.contains(document.activeElement);
       e?.replaceWith(next);
-      if (focused) (next.matches('button') ? next : next.querySelector('button'))?.focus();
+      if (focused) (next.matches('button') ? next : next.querySelector('button, a'))?.focus();
       e = next;
     }
     if (parent.children[i] !== e) parent.insertBefore(e, parent.children[i] ?? null);

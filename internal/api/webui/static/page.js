@@ -1,7 +1,7 @@
 // Entry point: subscribes to the node's live stream, stores its state and renders the page.
 import { $, h, moment, prose, say, sync } from './dom.js';
 import { dark, hurt, key, line, subject, what } from './change.js';
-import { answered, findings, groups, head, margins, nodes, outside } from './tables.js';
+import { answered, cause, findings, groups, head, nodes, outside } from './tables.js';
 import { Timeline } from './timeline.js';
 
 const fewEvents = 20;
@@ -9,7 +9,6 @@ const patience = 2500; // milliseconds without a message before the node counts 
 const timeline = new Timeline();
 const seen = {
   live: null, // the latest status message
-  leases: {}, // remaining lease in milliseconds, by group
   changes: new Map(), // by their keys
   reasons: {},
   ahead: 0, // offset of the node's clock from the browser's
@@ -30,7 +29,6 @@ function listen() {
     seen.live = live;
     seen.silent = '';
     seen.ahead = Date.parse(live.at) - Date.now();
-    seen.leases = Object.fromEntries(live.status.vips.map((v) => [v.name, Math.max(v.lease_remaining_ms, v.noted_ms ?? 0)]));
     const unknown = new Set(live.unknown_groups);
     for (const v of live.status.vips) {
       v.unknown = unknown.has(v.name);
@@ -39,10 +37,7 @@ function listen() {
     }
     draw();
   });
-  on('leases', (leases) => {
-    seen.leases = leases;
-    margins(leases, seen.live.status.lease_ms);
-  });
+  on('leases', () => {}); // only shows that the node responds
   on('events', (e) => {
     say($('no-events'), e.error ? `The history is not available: ${e.error}` : '');
     if (!e.after) seen.changes.clear();
@@ -59,12 +54,14 @@ function listen() {
   };
 }
 
-// first renders the headline: the verdict and the most severe finding.
+// first renders the headline: the verdict, the state of the VIPs, and the most severe finding.
 function first() {
   const quiet = Date.now() - seen.heard, { live } = seen;
   const node = live?.status.node ?? location.host;
   const before = live ? ` Showing the state at ${moment(live.at, 0)}.` : '';
-  document.body.classList.toggle('old', quiet > patience || seen.silent !== '');
+  const outdated = quiet > patience || seen.silent !== '';
+  document.body.classList.toggle('old', outdated);
+  cause(outdated ? null : live);
   if (quiet > patience) {
     head('no-data', 'no answer', `no data from ${node} for ${Math.round(quiet / 1000)} s`, `run quorate status on another node, and on ${node} to check whether its daemon is running`,
       `Reconnecting automatically.${before}`);
@@ -72,7 +69,8 @@ function first() {
     head('silent', 'no answer', `the daemon on ${node} is running but does not respond`, `run quorate status on another node, and check the daemon's log on ${node}`, `${seen.silent}.${before}`);
   } else if (live) {
     const [worst] = live.findings;
-    head([live.verdict, worst?.id, worst?.group].join(' '), live.verdict, live.what, live.do ?? '', live.basis);
+    head([live.verdict, worst?.id, worst?.group, live.headline].join(' '), live.verdict, live.headline ?? live.what,
+      live.do ?? '', live.basis, live.headline && worst?.what);
   }
 }
 
@@ -81,8 +79,8 @@ function draw() {
   const { live } = seen;
   if (!live) return;
   const changes = [...seen.changes.values()].sort((a, b) => a.index - b.index);
-  findings(live.findings);
-  groups(live.status, seen.leases, $('find').value.trim().toLowerCase());
+  findings(live);
+  groups(live.status, $('find').value.trim().toLowerCase());
   nodes(live.status);
   outside(live.status, live.outside);
   timeline.set(live.status, changes, seen.reasons, now());

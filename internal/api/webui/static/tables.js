@@ -1,5 +1,5 @@
 // Renders the page's lists: findings, groups, nodes and external VRRP routers.
-import { $, h, length, moment, plain, prose, say, sync } from './dom.js';
+import { $, h, moment, plain, prose, say, sync } from './dom.js';
 
 // colours gives each node one of the seven colours, by the order of the names.
 export function colours(status) {
@@ -9,8 +9,9 @@ export function colours(status) {
 
 export const chip = (name, colour) => h('span', { class: `chip ${colour(name)}` }, name);
 
-// head renders the headline. topic identifies what it reports, regardless of the wording.
-export function head(topic, grade, what, todo, basis) {
+// head renders the headline. topic identifies what it reports, regardless of the wording. reason is
+// only announced to screen readers; the function cause displays it.
+export function head(topic, grade, what, todo, basis, reason) {
   $('head').dataset.grade = grade;
   say($('grade'), grade.toUpperCase());
   say($('what'), what);
@@ -18,17 +19,40 @@ export function head(topic, grade, what, todo, basis) {
   say($('do'), todo && `Fix: ${todo}`);
   document.title = `${grade.toUpperCase()}: ${plain(what)}`;
   // Notify screen readers of a new topic only, because the numbers in a message change every second.
-  if ($('said').dataset.topic !== topic) $('said').textContent = `${grade}: ${plain(what)}`;
+  if ($('said').dataset.topic !== topic) $('said').textContent = `${grade}: ${plain(reason ? `${what}. ${reason}` : what)}`;
   $('said').dataset.topic = topic;
 }
 
-// findings lists the findings, except the first, which is the headline, and those that another explains.
-export function findings(all) {
-  const more = all.slice(1).filter((f) => !f.caused_by?.length);
+// manualLink shows the ID of a finding, as a link to its section of the manual.
+function manualLink(live, f) {
+  const href = f.page && live.manual_url + f.page;
+  return h('a', { class: 'finding-id', href, title: f.page, target: '_blank', rel: 'noreferrer' }, `[${f.id}]`);
+}
+
+const consequences = (f) => (f.consequences ?? []).map((text) => h('p', { class: 'soft consequence' }, ...prose(`consequence: ${text}`)));
+
+// lesser returns the findings after the first, except those that another explains.
+const lesser = (live) => live.findings.slice(1).filter((f) => !f.caused_by?.length);
+
+// cause shows the first finding under the headline, or nothing if live is null.
+export function cause(live) {
+  const more = live ? lesser(live).length : 0;
+  sync($('cause'), live?.findings.slice(0, 1) ?? [], (f) => f.id, (f) => [f, more], (f) => {
+    // Without a headline, the finding's message has taken its place.
+    const line = live.headline
+      ? [...prose(f.what), ' ', manualLink(live, f), more ? h('a', { class: 'more', href: '#findings' }, `and ${more} more below`) : '']
+      : [manualLink(live, f)];
+    return h('div', {}, h('p', { class: 'message' }, ...line), ...consequences(f));
+  });
+}
+
+// findings lists the findings that the headline does not show.
+export function findings(live) {
+  const more = lesser(live);
   $('findings').hidden = more.length === 0;
   sync($('finding-list'), more, (f) => String(more.indexOf(f)), (f) => f, (f) =>
-    h('li', {}, h('b', { class: `grade ${f.grade}` }, f.grade), ' ', ...prose(f.what),
-      f.do ? h('p', { class: 'soft' }, ...prose(f.do)) : ''));
+    h('li', {}, h('b', { class: `grade ${f.grade}` }, f.grade), ' ', ...prose(f.what), ' ', manualLink(live, f),
+      ...consequences(f), f.do ? h('p', {}, ...prose(`Fix: ${f.do}`)) : ''));
 }
 
 // answered reports whether any node serves a group, as far as this node knows.
@@ -83,38 +107,38 @@ function forecast(v) {
   return `If ${v.owner} fails, ${outcome ?? `the outcome is unknown: ${reason}`}.${lowered}`;
 }
 
-export function groups(status, leases, find) {
+// isAtRisk reports whether a fault, and not the operator's choice, would spoil a group's failover.
+const isAtRisk = (v) => ['down', 'unhealthy'].includes(v.forecast?.if_fails.result) && !v.forecast.if_fails.by_design;
+
+// lease says whether the owner has a lease. It omits the remaining time, which would look like a
+// countdown to a failure although the lease is renewed continuously.
+function lease(v) {
+  if (v.without_proof) return 'no lease';
+  if (v.unknown) return 'lease unknown';
+  if (v.lease_remaining_ms > 0 || v.noted_ms > 0) return 'lease valid';
+  return answered(v) ? '' : 'no lease'; // only the owner and the voters see a lease
+}
+
+export function groups(status, find) {
   const colour = colours(status), alone = status.election === 'vrrp';
   const wanted = status.vips.filter((v) => [v.name, v.owner, ...v.addresses].some((t) => t.toLowerCase().includes(find)));
   const bad = (v) => !condition(v) && problems(status, v).length === 0 && !v.without_proof ? 1 : 0;
   wanted.sort((a, b) => bad(a) - bad(b) || (a.name < b.name ? -1 : 1));
+  const empty = status.formation ? 'The groups and nodes are listed once this node has a quorum.' : 'No groups.';
+  say($('no-groups'), status.vips.length ? '' : empty);
   $('find').hidden = status.vips.length < 8;
-  const shown = (v) => [v.addresses, v.owner, v.state, condition(v), problems(status, v), v.without_proof, since(v), forecast(v), colour(v.owner)];
+  const shown = (v) => [v.addresses, v.owner, v.state, condition(v), problems(status, v), v.without_proof, lease(v), since(v), forecast(v), isAtRisk(v), colour(v.owner)];
   const label = (c) => c && h('b', { class: c.style }, ` ${c.label}`);
   sync($('groups'), wanted, (v) => v.name, shown, (v) => h('li', { class: `group ${condition(v)?.row ?? ''}` },
     h('b', {}, v.name),
     h('span', { class: 'soft addresses' }, v.addresses.join(', ')),
     alone ? h('span', {}, `${v.state} here`)
       : h('span', {}, v.owner ? chip(v.owner, colour) : 'nobody', label(condition(v))),
-    alone ? '' : h('span', { class: 'lease' }, h('i', { 'aria-hidden': 'true' }, h('i', { class: colour(v.owner) })), h('span', {})),
+    alone ? '' : h('span', { class: 'soft lease' }, lease(v)),
     since(v) && h('span', { class: 'soft since' }, since(v)),
-    forecast(v) && h('p', { class: 'soft forecast' }, ...prose(forecast(v))),
+    forecast(v) && h('p', { class: `forecast ${isAtRisk(v) ? 'risk' : 'soft'}` }, ...prose(forecast(v))),
     v.without_proof ? h('p', { class: 'bad' }, `Held on ${status.node} without quorum: another node may hold it too.`) : '',
     ...problems(status, v).map((text) => h('p', { class: 'bad' }, ...prose(text)))));
-  margins(leases, status.lease_ms);
-}
-
-// margins updates the lease bars.
-export function margins(leases, whole) {
-  for (const row of $('groups').children) {
-    const bar = row.querySelector('.lease > i > i');
-    if (!bar) continue;
-    const left = Math.min(leases[row.dataset.key] ?? 0, whole);
-    bar.style.transform = `scaleX(${whole ? left / whole : 0})`;
-    bar.classList.toggle('low', left < whole / 3);
-    const none = row.classList.contains('unknown') ? 'unknown' : 'no lease';
-    bar.parentNode.nextSibling.textContent = left > 0 ? `${length(left)} left` : none;
-  }
 }
 
 // path shows a node's address on one of two networks, and the state of the path to it.
@@ -125,6 +149,7 @@ function path(p) {
 
 export function nodes(status) {
   const colour = colours(status);
+  $('nodes').parentNode.hidden = status.members.length === 0;
   const owns = (m) => status.vips.filter((v) => v.owner === m.name).length;
   sync($('nodes'), status.members, (m) => m.name, (m) => [m, owns(m), status.leader, colour(m.name), status.node].map((x) => x.applied ? { ...x, applied: 0 } : x), (m) =>
     h('li', { class: m.alive ? '' : 'dark' }, chip(m.name, colour),

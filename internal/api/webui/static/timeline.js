@@ -171,6 +171,7 @@ export class Timeline {
     const held = (owner, since, next, title) => {
       const until = next ? gap(next)[0] : this.now;
       if (next && startUnknown(next)) bar('gap unknown', since, until, `${owner}, then down`, `${title}, then down since an unknown time`);
+      else if (!next && vip.unknown) bar('gap unknown', since, until, `${owner}, now unknown`, `${title}; this node cannot tell who holds the VIPs now`);
       else bar(owner, since, until, owner, title);
     };
     if (first?.from) held(first.from, 0, first, first.from);
