@@ -14,6 +14,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/tests/testutil/fakecluster"
 	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/tests/testutil/tier"
@@ -41,13 +42,15 @@ esac
 // A clusterSetup describes a fake cluster and its faults.
 type clusterSetup struct {
 	owners       map[string]string
-	notReady     string // a node that is not ready from the start
-	lags         string // a node whose first status has a reason to wait
-	failsRestart string // a node that is not ready after its restart
-	stuck        string // a group that only its owner is eligible for
-	drained      string // a node that the operator has drained
-	refused      string // a shell pattern for the end of the commands that fail
-	interrupts   string // a command during which the script gets SIGTERM
+	groups       []fsm.Group // the groups that do not have the default placement
+	witness      string      // a node that cannot hold VIPs
+	notReady     string      // a node that is not ready from the start
+	lags         string      // a node whose first status has a reason to wait
+	failsRestart string      // a node that is not ready after its restart
+	stuck        string      // a group that only its owner is eligible for
+	drained      string      // a node that the operator has drained
+	refused      string      // a shell pattern for the end of the commands that fail
+	interrupts   string      // a command during which the script gets SIGTERM
 }
 
 // start serves the cluster, and returns a directory with fakeRemoteShell as "run", and the
@@ -55,6 +58,8 @@ type clusterSetup struct {
 func (s clusterSetup) start(t *testing.T) (dir string, env []string) {
 	t.Helper()
 	cluster := fakecluster.New(t, s.owners)
+	cluster.Define(s.groups)
+	cluster.SetWitness(s.witness)
 	if s.notReady != "" {
 		cluster.SetNotReady(s.notReady)
 	}
@@ -119,18 +124,11 @@ func TestRollingRestart(t *testing.T) {
 	newSetup := func() clusterSetup {
 		return clusterSetup{owners: map[string]string{"web": "n1", "mail": "n1", "db": "n2"}}
 	}
-	for _, rejectJSON := range []bool{false, true} {
-		setup := newSetup()
-		if rejectJSON { // the script of add7414 did not use --json, so sudo rules may not allow it
-			setup.refused = " --json"
-		}
-		commands, output, err := runRollingRestart(t, setup, "n1", "n2", "n3")
-		if d := cmp.Diff(want, commands); err != nil || d != "" {
-			t.Errorf("rolling-restart.sh with --json rejected = %v: error %v, want nil; commands (-want +got):\n%s\noutput:\n%s",
-				rejectJSON, err, d, output)
-		}
+	commands, output, err := runRollingRestart(t, newSetup(), "n1", "n2", "n3")
+	if d := cmp.Diff(want, commands); err != nil || d != "" {
+		t.Errorf("rolling-restart.sh: error %v, want nil; commands (-want +got):\n%s\noutput:\n%s", err, d, output)
 	}
-	commands, output, err := runRollingRestart(t, newSetup(), "-n", "n1", "n2", "n3")
+	commands, output, err = runRollingRestart(t, newSetup(), "-n", "n1", "n2", "n3")
 	if err != nil || commands != nil {
 		t.Errorf("rolling-restart.sh -n: error %v, ran %q; want success and no changes", err, commands)
 	}
@@ -140,6 +138,33 @@ func TestRollingRestart(t *testing.T) {
 	}
 	if d := cmp.Diff(want, shown); d != "" {
 		t.Errorf("commands printed by rolling-restart.sh -n differ (-want +got):\n%s", d)
+	}
+}
+
+// Preemption does not undo a manual move, so the script must leave a group that may have preempt to
+// the drain.
+func TestRollingRestartKeepsFailback(t *testing.T) {
+	web := fsm.Group{Name: "web", Placement: fsm.PlacementPriority, Preempt: fsm.Preempt{Yes: true}}
+	for name, tc := range map[string]struct {
+		setup     clusterSetup
+		wantMoves []string
+	}{
+		"one group with preempt": {
+			setup:     clusterSetup{groups: []fsm.Group{web, {Name: "mail", Placement: fsm.PlacementPriority}}},
+			wantMoves: []string{"n1: quorate move mail n2"},
+		},
+		"one other member": {setup: clusterSetup{witness: "n3"}},
+		// The script of add7414 did not use --json, so sudo rules may not allow it.
+		"settings unknown": {setup: clusterSetup{refused: " --json"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			tc.setup.owners = map[string]string{"web": "n1", "mail": "n1"}
+			want := slices.Concat(restartCommands("n2"), tc.wantMoves, restartCommands("n1"))
+			commands, output, err := runRollingRestart(t, tc.setup, "n1", "n2")
+			if d := cmp.Diff(want, commands); err != nil || d != "" {
+				t.Errorf("rolling-restart.sh: error %v, want nil; commands (-want +got):\n%s\noutput:\n%s", err, d, output)
+			}
+		})
 	}
 }
 

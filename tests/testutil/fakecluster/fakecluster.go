@@ -15,6 +15,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/util/slicesx"
 	"github.com/quorate/quorate/tests/testutil/background"
 	"github.com/quorate/quorate/tests/testutil/testbin"
 )
@@ -36,6 +37,8 @@ type Cluster struct {
 	notReady map[string]bool
 	drained  map[string]bool
 	stuck    map[string]bool
+	defined  []fsm.Group
+	witness  string
 }
 
 // New serves a fake cluster until the test ends. owners maps each group to its owner.
@@ -86,11 +89,42 @@ func (c *Cluster) SetStuck(group string) {
 	c.stuck[group] = true
 }
 
-// Explain reports which nodes are eligible for a group.
+// Define sets the placement settings of groups. Other groups have the defaults.
+func (c *Cluster) Define(groups []fsm.Group) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.defined = groups
+}
+
+// SetWitness makes a node report the role of a witness.
+func (c *Cluster) SetWitness(node string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.witness = node
+}
+
+// explainPolicy returns a daemon's own words for the placement settings of a group.
+func (c *Cluster) explainPolicy(group string) (fsm.Explanation, error) {
+	owner := fsm.Node{ID: fsm.InstanceID{1}, Name: c.owners[group], Role: fsm.Member}
+	state := &fsm.State{Nodes: map[fsm.InstanceID]fsm.Node{owner.ID: owner}, Assignments: map[string]fsm.Assignment{}}
+	for _, name := range c.groups() {
+		g, _ := slicesx.Find(c.defined, func(g fsm.Group) bool { return g.Name == name })
+		g.Name = name
+		state.Document.Groups = append(state.Document.Groups, g)
+		state.Assignments[name] = fsm.Assignment{Owner: owner.ID}
+	}
+	return fsm.ExplainMoves(state, fsm.PlacementView{}, group, nil)
+}
+
+// Explain reports the placement settings of a group, and which nodes are eligible for it.
 func (c *Cluster) Explain(_ context.Context, group string) (fsm.Explanation, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	e := fsm.Explanation{Group: group, Owner: c.owners[group]}
+	e, err := c.explainPolicy(group)
+	if err != nil {
+		return e, err
+	}
+	e.Candidates = nil
 	for _, name := range []string{"n1", "n2", "n3"} {
 		e.Candidates = append(e.Candidates, fsm.Candidate{Name: name, Fit: name == e.Owner || !c.stuck[group]})
 	}
@@ -121,11 +155,15 @@ func (c *Cluster) Status(context.Context) (nodestatus.Status, error) {
 		c.notReady["n2"] = true
 	}
 	for i, name := range []string{"n1", "n2", "n3"} {
+		role := fsm.Member
+		if name == c.witness {
+			role = fsm.Witness
+		}
 		s.Members = append(s.Members, nodestatus.MemberStatus{
 			Name:             name,
 			Instance:         fmt.Sprintf("%032d", i+1),
 			Address:          fmt.Sprintf("10.0.0.%d:7950", i+1),
-			Role:             "member",
+			Role:             role.String(),
 			Voter:            true,
 			Alive:            true,
 			Ready:            !c.notReady[name],
