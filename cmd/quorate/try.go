@@ -34,6 +34,9 @@ node. --kill kills the daemon on the group's owner with SIGKILL. Other nodes pro
 first VIP every 5 ms with ARP or neighbour solicitations. Unless --force is given, the drill is
 refused if the cluster could not recover from it.
 
+With two hosts, the standby measures from the owner's last reply until it serves the VIP itself.
+It cannot see whether clients reach it, so test that from a client.
+
 --kill requires root and must be run on a node other than the owner. The killed daemon must be
 restarted by its service manager or by you.
 
@@ -156,6 +159,9 @@ func renderDrillPlan(page *termui.Page, p api.TryPlan) {
 		page.Line("%s will be probed every 5 ms for up to %s by %s.", p.Address,
 			time.Duration(p.DurationMS)*time.Millisecond, cmp.Or(humanize.Join(p.Probes), "none"))
 	}
+	if p.SelfMeasured {
+		page.Line("No third node can probe the VIP, so %s will measure its own takeover.", p.Next)
+	}
 	for _, a := range p.Objections {
 		page.StyledLine(termui.Bad, "FORCED despite: %s", a)
 	}
@@ -193,7 +199,10 @@ func renderDrillReport(p *termui.Page, r api.TryReport) {
 	for _, f := range r.Failures {
 		p.StyledLine(termui.Bad, "FAILED: %s", f)
 	}
-	if r.Passed {
+	switch {
+	case r.Passed && r.SelfMeasured:
+		p.StyledLine(termui.Good, "passed: %s took over within the configured worst case, and saw no second owner", r.Probe)
+	case r.Passed:
 		p.StyledLine(termui.Good,
 			"passed: the outage was within the configured worst case, and there were never two owners")
 	}

@@ -100,6 +100,17 @@ func TestTry(t *testing.T) {
 			}
 			return r, err
 		}},
+		"pair": {[]string{"--kill", "web", "--yes"}, func(req api.TryRequest) (api.TryReport, error) {
+			r, err := passedDrill(req)
+			r.Probes = []string{"n2"}
+			r.SelfMeasured = true
+			if !req.DryRun {
+				r.Probe = "n2"
+				r.Hosts = r.Hosts[:1]
+				r.Answered = r.Hosts[0].Replies
+			}
+			return r, err
+		}},
 		"kept": {[]string{"--kill", "web", "--yes"}, func(req api.TryRequest) (api.TryReport, error) {
 			r, err := passedDrill(req)
 			if !req.DryRun {

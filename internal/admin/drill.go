@@ -37,6 +37,7 @@ type drillRun struct {
 	report    api.TryReport
 	epoch     uint64
 	vmac      bool
+	preempt   bool
 	requester string
 	nonce     uint64
 	nodeByMAC map[string]string // node names by MAC address
@@ -97,7 +98,7 @@ func (r *drillRun) callMember(ctx context.Context, m nodestatus.MemberStatus, q 
 		return r.handleRequest(ctx, q)
 	}
 	if r.Member.IsSharedWitness(m.Address) {
-		return drillReply{}, errors.New("a shared witness cannot probe; see docs/maintenance.md#with-a-shared-witness")
+		return drillReply{}, errors.New("a shared witness cannot probe")
 	}
 	return callPeer[drillReply](ctx, r.Node, m.Instance, (*peerlink.Client).RunDrill, q)
 }
@@ -124,6 +125,7 @@ func (r *drillRun) plan(ctx context.Context, req api.TryRequest) (objections []s
 	}
 	r.epoch = v.Epoch
 	r.vmac = def.VMAC
+	r.preempt = def.Preempt.Yes
 	r.report.Epoch = v.Epoch
 	r.report.TryPlan = api.TryPlan{
 		Group:           req.Group,
@@ -260,7 +262,7 @@ func killObjections(st nodestatus.Status, drilled nodestatus.VIPStatus) (out []s
 }
 
 // selectProbes chooses the nodes that probe the VIP. They must be on the group's LAN and must not
-// be the owner. The next owner is chosen last, because it cannot probe the VIP once it holds it.
+// be the owner. The next owner is chosen last, because it gets no reply from itself.
 func (r *drillRun) selectProbes(ctx context.Context) (objections []string) {
 	ctx, cancel := context.WithTimeout(ctx, peerQueryTimeout)
 	defer cancel()
@@ -297,25 +299,43 @@ func (r *drillRun) selectProbes(ctx context.Context) (objections []string) {
 	for _, p := range r.probes {
 		r.report.Probes = append(r.report.Probes, p.Name)
 	}
-	if noIndependentProbe {
-		objections = append(objections,
-			"no node on the LAN can probe the VIP, apart from the current and the next owner"+
-				humanize.Parenthesize(strings.Join(failures, "; ")))
+	switch {
+	case !noIndependentProbe:
+		return nil
+	case len(last) == 0:
+		return []string{"no node on the LAN can probe the VIP, apart from its owner" +
+			humanize.Parenthesize(strings.Join(failures, "; "))}
 	}
-	return objections
+	r.report.SelfMeasured = last[0].reply.CanSelfMeasure
+	return selfMeasureObjections(r.st, last[0])
+}
+
+// selfMeasureObjections returns the objections to a drill in which only the next owner probes the VIP.
+func selfMeasureObjections(st nodestatus.Status, next *probeNode) (out []string) {
+	if !next.reply.CanSelfMeasure {
+		out = append(out, fmt.Sprintf("only %s can probe the VIP, and its version of quorate cannot measure its own "+
+			"takeover; upgrade %[1]s first", next.Name))
+	}
+	for _, m := range st.Members {
+		if !m.Alive {
+			out = append(out, fmt.Sprintf("%s is unreachable, so a failure during the drill could leave the VIP down", m.Name))
+		}
+	}
+	return out
 }
 
 // startProbes starts the probes and waits until they receive steady replies. Unless force is set,
-// at least one node other than the next owner must succeed.
+// at least one node that can measure the takeover must succeed.
 func (r *drillRun) startProbes(ctx context.Context, force bool) error {
 	ctx, cancel := context.WithTimeout(ctx, probeStartTimeout)
 	defer cancel()
 	q := drillRequest{
 		Start: &startProbeRequest{
-			Nonce:      r.nonce,
-			Group:      r.report.Group,
-			Epoch:      r.epoch,
-			DurationMS: r.report.DurationMS,
+			Nonce:       r.nonce,
+			Group:       r.report.Group,
+			Epoch:       r.epoch,
+			DurationMS:  r.report.DurationMS,
+			SelfMeasure: r.report.SelfMeasured,
 		},
 	}
 	forEachParallel(r.probes, func(p *probeNode) { _, p.err = r.callMember(ctx, p.MemberStatus, q) })
@@ -323,7 +343,7 @@ func (r *drillRun) startProbes(ctx context.Context, force bool) error {
 	for _, p := range r.probes {
 		if p.err != nil {
 			errs = append(errs, fmt.Errorf("%s cannot probe the VIP: %w", p.Name, p.err))
-		} else if p.Name != r.report.Next {
+		} else if p.Name != r.report.Next || r.report.SelfMeasured {
 			return nil
 		}
 	}
@@ -389,21 +409,20 @@ func (r *drillRun) finishReport(ctx context.Context) {
 			continue
 		}
 		twoOwnersMS = max(twoOwnersMS, p.reply.Seen.TwoOwnersMS)
-		if report.Probe == "" && !p.reply.BecameOwner && p.Name != report.NewOwner {
+		independent := !p.reply.BecameOwner && p.Name != report.NewOwner
+		if report.Probe == "" && (independent || report.SelfMeasured) {
 			report.Probe = p.Name
 			report.Analysis = *p.reply.Seen
 		}
 	}
 	report.TwoOwnersMS = twoOwnersMS
+	report.SelfMeasured = slices.ContainsFunc(r.probes, func(p *probeNode) bool { return p.reply.SelfMeasured })
 	for i, h := range report.Hosts {
 		report.Hosts[i].Node = r.nodeByMAC[h.MAC]
 	}
 	_, recovered := r.originalOwner(ctx)
 	report.OwnerRecovered = report.Fault == "kill" && assignment.Epoch == r.epoch && report.UpAtEnd && recovered
-	if r.vmac {
-		report.Notes = append(report.Notes,
-			"the group uses a virtual MAC address, so the probe cannot detect two simultaneous owners")
-	}
+	report.Notes = append(report.Notes, r.caveats()...)
 	if assignment.Epoch != r.epoch {
 		report.Event = r.waitForOwnerEvent(ctx)
 	}
@@ -413,6 +432,24 @@ func (r *drillRun) finishReport(ctx context.Context) {
 	}
 	report.Failures = evaluateDrill(*report, r.epoch, describeHookDelay(*report, group))
 	report.Passed = len(report.Failures) == 0
+}
+
+// caveats returns what the drill could not see, and what it leaves for the operator to do.
+func (r *drillRun) caveats() (notes []string) {
+	report := r.report
+	if report.SelfMeasured {
+		notes = append(notes, fmt.Sprintf("%s measured its own takeover, from the last reply of %s until it served the "+
+			"VIP. It gets no reply from itself, and cannot see whether clients reach it: test %s from a client",
+			report.Probe, report.Owner, report.Address))
+	}
+	if r.vmac {
+		notes = append(notes, "the group uses a virtual MAC address, so the probe cannot detect two simultaneous owners")
+	}
+	if r.preempt && report.Fault == "move" {
+		notes = append(notes, fmt.Sprintf("preempt does not undo a move; to undo it, run `quorate move %s %s`",
+			report.Group, report.Owner))
+	}
+	return notes
 }
 
 // originalOwner returns the node that owned the group before the fault, if its daemon is reachable.

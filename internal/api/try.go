@@ -76,6 +76,9 @@ type TryPlan struct {
 	// All groups that the owner loses through the fault.
 	Groups []string `json:"groups"`
 	Probes []string `json:"probes"` // the nodes that probe the VIP
+	// The node that takes over is the only one that probes the VIP. It takes the end of the outage
+	// from its own state, and cannot see whether clients reach it.
+	SelfMeasured bool `json:"self_measured,omitempty"`
 	// The maximum time for which the VIP is probed.
 	DurationMS int64 `json:"for_ms"`
 	// The longest outage that the configuration allows.

@@ -33,6 +33,8 @@ const (
 type Record struct {
 	Requests []time.Duration // send times, in ascending order
 	Replies  []Reply
+	// Local is set if the observer may take over the VIP itself. It is in ascending order.
+	Local []LocalState
 }
 
 // A Reply is one reply for the VIP, from any host.
@@ -73,6 +75,9 @@ type Host struct {
 // without requests only means that the observer paused. The time before the first reply is ignored,
 // because the observer cannot know what happened then.
 func Analyze(r Record) Analysis {
+	if r.ObserverServed() {
+		return analyzeTakeover(r)
+	}
 	s := Analysis{Requests: len(r.Requests), Hosts: []Host{}}
 	if len(r.Requests) == 0 {
 		return s
@@ -140,6 +145,9 @@ func Analyze(r Record) Analysis {
 // IsSteady reports whether, during the final window of the record, the time without a reply was
 // always shorter than maxGap. It returns false if the record is shorter than window.
 func (r Record) IsSteady(window, maxGap time.Duration) bool {
+	if r.ObserverServed() {
+		r = r.withOwnReplies()
+	}
 	if len(r.Requests) == 0 {
 		return false
 	}

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/admin"
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/cluster"
@@ -36,7 +37,7 @@ func TestDrill(t *testing.T) {
 		t.Run(fmt.Sprintf("kill=%t,ownerLeads=%t", tt.kill, tt.ownerLeads), func(t *testing.T) {
 			for s := range seedRange(max(1, numSeeds()/3)) {
 				synctest.Test(t, func(t *testing.T) {
-					c, drills := formWithDrills(t, s)
+					c, drills := formWithDrills(t, s, fsm.Member)
 					owner := c.owner()
 					asker := c.otherHost(owner)
 					if tt.ownerLeads {
@@ -52,9 +53,39 @@ func TestDrill(t *testing.T) {
 	}
 }
 
-// formWithDrills forms a cluster of three hosts that take part in drills.
-func formWithDrills(t *testing.T, seed uint64) (*testCluster, map[*host]*admin.Drills) {
+// TestDrillOnPair is like TestDrill with a witness at another site, so that the standby must measure
+// its own takeover.
+func TestDrillOnPair(t *testing.T) {
+	for name, tt := range map[string]struct {
+		kill, onOwner bool
+		maxOutage     time.Duration
+	}{
+		"move on the owner":   {onOwner: true, maxOutage: 50 * time.Millisecond},
+		"move on the standby": {maxOutage: 50 * time.Millisecond},
+		"kill":                {kill: true, maxOutage: 858 * time.Millisecond},
+	} {
+		t.Run(name, func(t *testing.T) {
+			for s := range seedRange(max(1, numSeeds()/3)) {
+				synctest.Test(t, func(t *testing.T) {
+					c, drills := formWithDrills(t, s, fsm.Witness)
+					asker := c.owner()
+					c.prepare(asker)
+					if !tt.onOwner {
+						asker = c.hosts[1-asker.i]
+					}
+					c.checkDrill(drills[asker], tt.kill, tt.maxOutage)
+					c.killAll()
+				})
+			}
+		})
+	}
+}
+
+// formWithDrills forms a cluster of three hosts that take part in drills. third is the role of the
+// last one.
+func formWithDrills(t *testing.T, seed uint64, third fsm.Role) (*testCluster, map[*host]*admin.Drills) {
 	c := newCluster(t, 3, seed)
+	c.hosts[2].role = third
 	c.lease = config.DefaultLease
 	drills := map[*host]*admin.Drills{}
 	c.editConfig = func(p *process, cfg *cluster.Config) {
@@ -99,15 +130,21 @@ func (c *testCluster) checkDrill(d *admin.Drills, kill bool, maxOutage time.Dura
 		c.fail("the drill reports an owner change from %s to %s, want the actual one from %s to another host (now %s)",
 			report.Owner, report.NewOwner, old.name(), now.name())
 	}
+	if want := c.hosts[2].role == fsm.Witness; report.SelfMeasured != want {
+		c.fail("the drill reports SelfMeasured = %t, want %t", report.SelfMeasured, want)
+	}
 	reported := time.Duration(report.OutageMS * float64(time.Millisecond))
 	if reported > maxOutage {
 		c.fail("the drill reports an outage of %v, want at most %v", reported, maxOutage)
 	}
 	// The probe notices both ends of the outage up to one interval late, and gap samples every 1
 	// ms.
-	if (reported - actual).Abs() > 2*drill.RequestInterval+time.Millisecond {
-		c.fail("the drill reports an outage of %v, want the actual outage of %v within two probe intervals",
-			reported, actual)
+	tolerance := 2*drill.RequestInterval + time.Millisecond
+	if report.SelfMeasured {
+		tolerance += drill.RequestInterval // between two samples of the standby's state
+	}
+	if (reported - actual).Abs() > tolerance {
+		c.fail("the drill reports an outage of %v, want the actual outage of %v within %v", reported, actual, tolerance)
 	}
 }
 
@@ -117,6 +154,9 @@ type drillHost struct{ proc *process }
 func (h *host) mac() net.HardwareAddr { return net.HardwareAddr{2, 0, 0, 0, 0, byte(h.i + 1)} }
 
 func (d drillHost) LinkFor(netip.Addr, string) (linux.LinkInfo, error) {
+	if d.proc.host.role == fsm.Witness {
+		return linux.LinkInfo{}, linux.ErrNoLink
+	}
 	return linux.LinkInfo{Name: "eth0", MAC: d.proc.host.mac()}, nil
 }
 
