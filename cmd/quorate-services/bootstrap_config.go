@@ -44,7 +44,11 @@ func renderNodeConfig(template []byte, name string, peers []string) []byte {
 // parseNodeConfig parses a node's configuration file without regard to the host that runs it.
 func parseNodeConfig(text []byte) (*config.Config, error) {
 	anyHost := config.Host{Name: func() (string, error) { return "node", nil }}
-	return anyHost.Parse(configField, text)
+	cfg, err := anyHost.Parse(configField, text)
+	if err != nil {
+		return nil, err
+	}
+	return cfg, config.CheckBootstrap(cfg) // the peers in a template are the nodes that form the cluster
 }
 
 // secondNetworkOf returns the second_network of a template or of a node's file, if that is valid.

@@ -18,7 +18,7 @@ import (
 	"github.com/quorate/quorate/internal/nodestatus"
 )
 
-const maxPeers = 7 // the limit on peers in a configuration file
+const maxPeers = 7 // the most peers that can form a cluster
 
 // findDepartedMembers returns the node addresses of the members that have not left the DaemonSet,
 // and the departed members: those that are both unreachable and unknown to Kubernetes. It reports

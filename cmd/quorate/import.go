@@ -93,6 +93,9 @@ func importFiles(f importFlags, args []string, stdout, stderr io.Writer) error {
 	if err != nil {
 		return fmt.Errorf("the generated file must be corrected before quorate check accepts it:\n%w", err)
 	}
+	if err := config.CheckBootstrap(cfg); err != nil {
+		return fmt.Errorf("the generated file must be corrected before it can form a cluster:\n%w", err)
+	}
 	if f.strict && res.Report.IsLossy() {
 		return errors.New("some settings were lost or not understood, and --strict is set; see the report above")
 	}

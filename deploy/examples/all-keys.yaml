@@ -17,8 +17,9 @@ node: n1
 address: 10.0.0.1:7950
 
 # The addresses of all nodes, including this one. They are used to form the cluster and later to
-# find it. Two nodes need a witness, because one of two is not a majority. (required; 1 to 7 entries
-# (2 only with a witness); all IPv4 or all IPv6; no hostnames)
+# find it. Two nodes need a witness, because one of two is not a majority. (required; 1 to 128
+# entries, but to form a cluster at most 7, and 2 only with a witness; all IPv4 or all IPv6; no
+# hostnames)
 peers: [10.0.0.1:7950, 10.0.0.2:7950, 10.0.0.3:7950]
 
 # A second network between the nodes. The cluster keeps working if either network fails. (contains

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config/yamlfile"
 	"github.com/quorate/quorate/tests/testutil/must"
@@ -306,8 +307,8 @@ func checkConfig(t *testing.T, c *Config) {
 func checkClustered(t *testing.T, c *Config) {
 	t.Helper()
 	roundTrip(t, c.Document)
-	if c.Cluster == "" || c.KeyFile == "" || len(c.Peers) == 0 || len(c.Peers) > 7 {
-		t.Errorf("accepted configuration = %+v, want a cluster name, a key file and 1 to 7 peers", c)
+	if c.Cluster == "" || c.KeyFile == "" || len(c.Peers) == 0 || len(c.Peers) > election.MaxNodes {
+		t.Errorf("accepted configuration = %+v, want a cluster name, a key file and 1 to 128 peers", c)
 	}
 	own := 0
 	for _, p := range c.Peers {

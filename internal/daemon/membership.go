@@ -57,6 +57,7 @@ func (m *membership) open() (err error) {
 func (m *membership) join(a agent.Config, onNeighbours func(from netip.AddrPort, payload []byte)) (err error) {
 	n := m.node
 	a.Core.Boot = m.boot
+	bootstrapProblem, _ := config.BootstrapProblem(n.cfg)
 	// The peer handler needs the kernel and the agent in n.admin, which listenAPI sets later. That
 	// is early enough, because the peer link serves no request before Member.Run.
 	n.member, err = cluster.Join(cluster.Config{
@@ -71,6 +72,8 @@ func (m *membership) join(a agent.Config, onNeighbours func(from netip.AddrPort,
 		Operator:      admin.PeerHandler{Drills: n.drills},
 		Sockets:       paths.HostSockets{},
 		HostAddresses: n.hostAddresses,
+
+		BootstrapProblem: bootstrapProblem,
 	})
 	if err != nil {
 		return err

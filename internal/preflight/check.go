@@ -75,7 +75,7 @@ func Check(ctx context.Context, in io.Reader, file string) (Result, error) {
 	}
 	r.checkSettings(cfg)
 	if reason := notANodeReason(cfg, links); reason != "" {
-		r.Notes = append([]string{reason}, cfg.Taken...)
+		r.Notes = append([]string{reason}, r.Notes...)
 		r.addErrors(finding.Config, splitErrors(config.CheckLimits(cfg))...)
 		r.Valid = r.errorCount() == 0
 		if r.Valid {
@@ -95,7 +95,11 @@ func Check(ctx context.Context, in io.Reader, file string) (Result, error) {
 
 // checkSettings adds the notes and warnings that do not depend on the host.
 func (r *Result) checkSettings(cfg *config.Config) {
-	r.Notes = cfg.Taken
+	r.Notes = slices.Clone(cfg.Taken)
+	// A large cluster is no fault, unlike a pair without a witness, for which cfg has a warning.
+	if p, found := config.BootstrapProblem(cfg); found && len(cfg.Peers) > 2 {
+		r.Notes = append(r.Notes, "this file is only for a cluster that already exists: "+p.Text)
+	}
 	r.addWarnings(finding.ConfigWarning, cfg.WarningDetails()...)
 	r.warnProblems(finding.ConfigWarning, cfg, config.IneffectiveWeights(cfg.Document, cfg.Election, len(cfg.Peers))...)
 }

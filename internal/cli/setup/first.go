@@ -103,6 +103,9 @@ func FirstNodeFiles(a Answers, path string, links []config.Link) (Files, error) 
 	}
 	cfg, err := config.Parse(path, text)
 	if err == nil {
+		err = config.CheckBootstrap(cfg)
+	}
+	if err == nil {
 		err = config.CheckHostForInit(*cfg, links)
 	}
 	if err != nil {
