@@ -68,6 +68,10 @@ type sustainedLoss struct {
 	out, in     lossEstimate
 	lastSilence Instant // when the last silence of half a lease or more ended
 	ignoreUntil Instant
+	// newest is the peer's count of sent renewals in its newest one. Bit i of skipped is set if the renewal
+	// that is i+1 before it has not arrived.
+	newest  uint16
+	skipped uint64
 }
 
 // A lossEstimate compares the advance of a sender's and a receiver's counter.
@@ -107,6 +111,7 @@ func (m *LinkMeter) OnReceived(now Instant, r Renewal, self fsm.InstanceID, leas
 		m.in.hasBase = false
 	}
 	m.in.update(c.Sent, m.received)
+	m.sustained.recordSkipped(c.Sent)
 	m.sustained.in.update(c.Sent, m.received)
 	if r.ContactAge(self) >= lease {
 		m.out.hasBase = false
@@ -117,6 +122,29 @@ func (m *LinkMeter) OnReceived(now Instant, r Renewal, self fsm.InstanceID, leas
 	m.sustained.out.update(m.sent, c.Received)
 	if rtt := time.Duration(microseconds(now)-c.Echo) * time.Microsecond; rtt < lease {
 		m.rtt = SmoothRTT(m.rtt, rtt)
+	}
+}
+
+// recordSkipped records the renewals that are missing before the one with the given count.
+func (s *sustainedLoss) recordSkipped(sent uint16) {
+	step := sent - s.newest
+	s.newest = sent
+	if !s.in.hasBase || step == 0 || step > maxCounterStep { // none of them counts as lost
+		s.skipped = 0
+		return
+	}
+	s.skipped = s.skipped<<step | (1<<(step-1) - 1)
+}
+
+// OnOutdated processes a renewal that is not newer than the last one. If it was only overtaken, it ceases to
+// count as lost in SustainedQuality. That is common with a witness, which renews twice in a row when it
+// replies to two hosts.
+func (m *LinkMeter) OnOutdated(r Renewal, self fsm.InstanceID) {
+	c, ok := r.CountersFor(self)
+	s := &m.sustained
+	if bit := uint64(1) << (s.newest - c.Sent - 1); ok && s.skipped&bit != 0 {
+		s.skipped &^= bit
+		s.in.lost = max(s.in.lost-1, 0)
 	}
 }
 

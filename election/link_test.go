@@ -119,3 +119,21 @@ func TestPauseIsNotLoss(t *testing.T) {
 		})
 	}
 }
+
+// TestOvertakenRenewalIsNotLost delivers one of two skipped renewals late, and repeats every datagram.
+func TestOvertakenRenewalIsNotLost(t *testing.T) {
+	self := fsm.InstanceID{1}
+	renewal := func(sent uint16) Renewal {
+		return Renewal{Links: []LinkCounters{{Voter: idPrefix(self), Sent: sent}}}
+	}
+	var m LinkMeter
+	for _, sent := range []uint16{65534, 65535, 2, 3} {
+		m.OnReceived(0, renewal(sent), self, time.Second)
+	}
+	for _, sent := range []uint16{0, 0, 65535, 2, 3} {
+		m.OnOutdated(renewal(sent), self)
+	}
+	if q, _ := m.SustainedQuality(); q.LossIn != 1.0/minLossSample {
+		t.Errorf("SustainedQuality().LossIn = %v, want one lost renewal in %d", q.LossIn, minLossSample)
+	}
+}

@@ -117,6 +117,11 @@ func (m *Manager) recordReply(a election.Answer) {
 	}
 }
 
+// OnOutdatedRenewal updates the path to a peer from a renewal that AcceptRenewal has not accepted.
+func (m *Manager) OnOutdatedRenewal(r election.Renewal) {
+	m.pathTo(r.From).meter.OnOutdated(r, m.shared.Self.ID)
+}
+
 // OnPeerRenewal updates the path to a peer from a renewal that AcceptRenewal has accepted.
 func (m *Manager) OnPeerRenewal(r election.Renewal) {
 	p := m.pathTo(r.From)
