@@ -64,12 +64,14 @@ nodes and any further findings. The first word is one of:
   UNSAFE   two hosts may hold the same VIP
 
 Each finding ends with its id in brackets, under which docs/findings.md lists it. A finding that
-another one explains appears only with --json.
+another one explains is at most a consequence below its cause; --json lists them all.
 
 --wait waits for up to two minutes, or for the given duration, as in --wait 10m. It also waits
 while fewer than three nodes vote although peers and the witness name three or more, while the
 voters are changing, and while a node that auto_rejoin removed has no successor. It waits while
-stopping an owner would take its VIPs down, unless priorities, roles or drains leave no standby.
+stopping an owner would take its VIPs down, or move them from a healthy node to one that fails a
+health check, unless priorities, roles or drains leave no standby. It does not wait for the witness
+while the nodes run with different witness tokens.
 
 SUCCESSOR is the node that takes over if the owner fails. "quorate explain" gives the reasons.
 

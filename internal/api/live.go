@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"regexp"
 	"slices"
 	"time"
 
@@ -123,10 +122,6 @@ func (v *viewer) sendUpdate(ctx context.Context) error {
 	return v.send("leases", remaining)
 }
 
-// remainingLease matches the part of a summary's basis that the page omits. When it is refreshed every
-// second, it looks like a countdown to a failure.
-var remainingLease = regexp.MustCompile(`, at least [^;]+ remaining`)
-
 // buildStatus returns the `status` message for st, including its findings and summary.
 func (v *viewer) buildStatus(ctx context.Context, st nodestatus.Status) LiveStatus {
 	found := diagnose.Findings(st)
@@ -136,7 +131,7 @@ func (v *viewer) buildStatus(ctx context.Context, st nodestatus.Status) LiveStat
 		Verdict:         sum.Verdict,
 		Summary:         sum.Message,
 		Advice:          sum.Advice,
-		Basis:           remainingLease.ReplaceAllString(sum.Basis, ""),
+		Basis:           sum.SteadyBasis,
 		Headline:        headline(&st, sum.Verdict),
 		ManualURL:       finding.ManualBaseURL,
 		Findings:        diagnose.EncodeForStatus(found),

@@ -28,8 +28,9 @@ import (
 // change the host or send on the LAN, the HTTP server, and configuration reloads.
 type liveNode struct {
 	*node
-	reloader   *reloader
-	keepalived keepalivedFinder
+	reloader     *reloader
+	keepalived   keepalivedFinder
+	hookPrograms hookProgramMonitor
 
 	// The fields below are zero until they are opened.
 	unlock        func() // releases the fence lock
@@ -43,6 +44,7 @@ type liveNode struct {
 // newLiveNode returns a liveNode. See reloader for compareDocument.
 func newLiveNode(opt Options, compareDocument func(*config.Config) []string) *liveNode {
 	n := &liveNode{node: newNode(opt), keepalived: keepalivedFinder{scan: keepalived.RunningAddresses}}
+	n.hookPrograms.node = n.node
 	n.reloader = &reloader{node: n, compareDocument: compareDocument, active: *opt.Config}
 	return n
 }
@@ -128,6 +130,7 @@ func (n *liveNode) liveTasks() []cluster.Task {
 		{Name: "answers", Run: n.lan.ProbeRemoteVIPs(n.agent.Status)},
 		{Name: "http", Run: n.web.Run},
 		{Name: "configuration file", Run: n.reloader.run},
+		{Name: "hook programs", Run: n.hookPrograms.run},
 		{Name: "watches", Run: n.drills.Run},
 	}
 }

@@ -206,6 +206,8 @@ func (n *memberNode) describeStatus(s *nodestatus.Status) {
 	s.AddProblem(nodestatus.CodeBGPSessionDown, n.bgpProblems()...)
 	n.membership.describeSecrets(s)
 	n.describeLAN(s)
+	n.describeNodeInterface(s)
+	n.hookPrograms.describe(s)
 	n.keepalived.describe(s)
 	if n.fence != nil {
 		n.fence.describe(s)

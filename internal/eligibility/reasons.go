@@ -5,6 +5,9 @@ package eligibility
 
 import (
 	"fmt"
+	"maps"
+	"slices"
+	"strings"
 
 	"github.com/quorate/quorate/election"
 )
@@ -46,6 +49,7 @@ type Reason struct {
 	detail    string // follows the predicate, unless the node has given a more exact cause
 	summary   string // describes the name in the history; empty if the name never appears there
 	remedy    string // what an operator can do to remove the reason at once; empty if nothing
+	repair    string // how to repair the fault that a node reports; empty if only its cause can tell
 }
 
 // The reasons that follow from the replicated state.
@@ -82,6 +86,7 @@ var (
 
 const (
 	isIneligible = "is ineligible for {group}"
+	checkVLAN    = "check the VLAN and the switch port of that interface on {node}"
 	failsCheck   = "fails a health check for {group}"
 )
 
@@ -90,15 +95,19 @@ var reported = named(map[election.Unfit]*Reason{
 	election.UnfitNoDevice: {Effect: Excluded,
 		predicate: isIneligible,
 		detail:    "interface {interface} does not exist",
-		summary:   "there is no interface for one of the VIPs"},
+		summary:   "there is no interface for one of the VIPs",
+		repair: "compare `ip address` on {node} with the group: rename or configure the interface, or correct " +
+			"the group's `interface`"},
 	election.UnfitNoCarrier: {Effect: Excluded,
 		predicate: isIneligible,
 		detail:    "interface {interface} is down or has no carrier",
-		summary:   "the interface is down or has no carrier"},
+		summary:   "the interface is down or has no carrier",
+		repair:    "check the cable and the switch port of that interface on {node}, and that it is up (`ip link`)"},
 	election.UnfitCutOff: {Effect: Excluded, Relative: true,
 		predicate: isIneligible,
 		detail:    "the node reaches no majority of the voters through interface {interface}, although another node does",
-		summary:   "the node reaches no majority on the network of the VIPs, and another node does"},
+		summary:   "the node reaches no majority on the network of the VIPs, and another node does",
+		repair:    checkVLAN},
 	election.UnfitConflict: {Effect: Excluded,
 		predicate: isIneligible,
 		detail:    "another host is using one of the VIPs",
@@ -121,7 +130,8 @@ var reported = named(map[election.Unfit]*Reason{
 		summary:   "the clock was being slewed"},
 	election.UnfitCheckFailed: {Effect: Failing, FailsCheck: true, HidesRole: true,
 		predicate: failsCheck,
-		detail:    "a health check is failing, or a tracked interface is down"},
+		detail:    "a health check is failing, or a tracked interface is down",
+		repair:    "repair the service on {node}, or whatever else the health check tests"},
 	election.UnfitRoleCheckFailed: {Effect: Failing, FailsCheck: true, Chosen: true,
 		predicate: failsCheck,
 		detail:    "the node is in another role, according to a health check with selects_role"},
@@ -131,9 +141,11 @@ var reported = named(map[election.Unfit]*Reason{
 	election.UnfitNoAdvertSource: {Effect: Failing, HidesRole: true,
 		predicate: "cannot advertise {group}",
 		detail:    "the interface has no address to send VRRP adverts from",
-		summary:   "the interface has no address to send VRRP adverts from"},
+		summary:   "the interface has no address to send VRRP adverts from",
+		repair:    "give that interface on {node} an address"},
 	election.UnfitNoLAN: {Effect: LacksLAN, Overridable: true,
-		predicate: "cannot reach the LAN of {group}, although other nodes can"},
+		predicate: "cannot reach the LAN of {group}, although other nodes can",
+		repair:    checkVLAN},
 	election.UnfitCheckNotPassedYet: {Effect: Avoided,
 		predicate: "had a failure of the service when it last held {group}, so it does not preempt"},
 })
@@ -160,18 +172,29 @@ func Of(u election.Unfit) *Reason {
 		detail: fmt.Sprintf("it reports the reason %s, which this version does not know", u)}
 }
 
-// Summary describes a reason that the history has recorded under name, or returns "".
-func Summary(name string) string {
+// Named returns the reason that nodes report under name. It has the effect None if there is no such reason.
+func Named(name string) *Reason {
 	for _, r := range reported {
 		if r.Name == name {
-			return r.summary
+			return r
 		}
 	}
-	return ""
+	return noReason
 }
+
+// Summary describes a reason that the history has recorded under name, or returns "".
+func Summary(name string) string { return Named(name).summary }
+
+// Repair says how to repair the named node, which reports the reason. It may return "".
+func (r *Reason) Repair(node string) string { return strings.ReplaceAll(r.repair, "{node}", node) }
 
 // IsFault reports whether something is wrong with a node that has the reason.
 func (r *Reason) IsFault() bool { return r.Effect > Avoided && !r.Chosen }
 
 // BlocksMove reports whether an operator may not move the group to a node that has the reason.
 func (r *Reason) BlocksMove() bool { return r.Effect > Avoided && !r.Overridable }
+
+// Faults returns the reports that mean that something is wrong with a node, in ascending order.
+func Faults() []election.Unfit {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(reported)), func(u election.Unfit) bool { return !Of(u).IsFault() })
+}

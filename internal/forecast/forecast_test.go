@@ -90,12 +90,17 @@ func (f *fixture) cut(from, other int, age time.Duration) {
 
 // reportSetting makes n2 report a host setting that blocks the given VIPs.
 func (f *fixture) reportSetting(addresses ...string) {
-	f.reported["n2"] = diagnose.FindingsToReport(nodestatus.Status{
-		Node:   "n2",
-		State:  nodestatus.NodeRunning,
-		Quorum: true,
-		Around: nodestatus.Around{Settings: []nodestatus.SettingStatus{{ID: "arp-ignore", Addresses: addresses}}},
-	})
+	f.reportAround(nodestatus.Around{Settings: []nodestatus.SettingStatus{{ID: "arp-ignore", Addresses: addresses}}})
+}
+
+// reportUnusableHook makes n2 report a hook program without which the given groups cannot start.
+func (f *fixture) reportUnusableHook(unstartable ...string) {
+	f.reportAround(nodestatus.Around{UnusableHooks: &nodestatus.UnusableHooks{Programs: 1, Unstartable: unstartable}})
+}
+
+func (f *fixture) reportAround(a nodestatus.Around) {
+	s := nodestatus.Status{Node: "n2", State: nodestatus.NodeRunning, Quorum: true, Around: a}
+	f.reported["n2"] = diagnose.FindingsToReport(s)
 }
 
 // moveTo makes the node with the index i the owner, which reports the state s.
@@ -175,7 +180,50 @@ var forecastCases = []struct {
 			f.onlyStandby(0)
 			f.edit("n2", func(r *election.Renewal) { r.Health.VoterReady = false })
 		},
-		want: "down standby", reason: "cannot write to its disk", alone: true, waits: true,
+		want: "unknown unreliable", reason: "cannot write to its disk", waits: true,
+	},
+	{
+		name: "the only standby has a full disk, and no carrier",
+		prepare: func(f *fixture) {
+			f.onlyStandby(0)
+			f.edit("n2", func(r *election.Renewal) { r.Health.VoterReady = false })
+			f.unfit("n2", election.UnfitNoCarrier)
+		},
+		want: "down standby", alone: true, waits: true,
+	},
+	{
+		name:    "the third voter has a full disk",
+		prepare: func(f *fixture) { f.edit("n3", func(r *election.Renewal) { r.Health.VoterReady = false }) },
+		want:    "unknown unreliable", reason: "n3 is not operational", waits: true,
+	},
+	{
+		name: "the only standby cannot run the before_active hook",
+		prepare: func(f *fixture) {
+			f.onlyStandby(fsm.AllFailKeep)
+			f.reportUnusableHook("web")
+		},
+		want: "down standby", reason: "n2 cannot run the before_active hook", alone: true, waits: true,
+	},
+	{
+		name:    "one of two standbys cannot run the before_active hook",
+		prepare: func(f *fixture) { f.reportUnusableHook("web") },
+		want:    "healthy n3", reason: "n2 may be tried first",
+	},
+	{
+		name: "the only standby cannot run another hook",
+		prepare: func(f *fixture) {
+			f.onlyStandby(0)
+			f.reportUnusableHook()
+		},
+		want: "healthy n2",
+	},
+	{
+		name: "one standby fails a health check, and the other is drained",
+		prepare: func(f *fixture) {
+			f.unfit("n2", election.UnfitCheckFailed)
+			f.Apply(fsm.Command{Drain: &fsm.Drain{Node: f.Nodes[2].ID, Drained: true}})
+		},
+		want: "unhealthy check-failed n2",
 	},
 	{
 		name: "the only standby has no carrier",
@@ -191,7 +239,7 @@ var forecastCases = []struct {
 			f.onlyStandby(fsm.AllFailKeep)
 			f.unfit("n2", election.UnfitCheckFailed)
 		},
-		want: "unhealthy check-failed n2",
+		want: "unhealthy check-failed n2", waits: true,
 	},
 	{
 		name: "the only standby fails a health check, with release",

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/eligibility"
 	"github.com/quorate/quorate/internal/nodestatus"
@@ -41,6 +42,8 @@ func (s *scenario) outcome(g *fsm.Group, isUntested bool) nodestatus.Outcome {
 		o.Successors = append(o.Successors, s.members[i].node.Name)
 	}
 	slices.Sort(o.Successors)
+	o.ByDesign = o.Result == nodestatus.ResultUnhealthy && s.hasDrainedStandby(g)
+	o.Notes = append(o.Notes, s.failedStartNotes(g)...)
 	if isUntested {
 		o.Notes = append(o.Notes, "the service starts only then, and cannot be tested beforehand")
 	}
@@ -56,7 +59,7 @@ func (s *scenario) outcome(g *fsm.Group, isUntested bool) nodestatus.Outcome {
 func (s *scenario) successorsOf(g *fsm.Group) (successors []int) {
 	anyEligible := false
 	for i, m := range s.members {
-		if slices.Contains(s.targets[g.Name], m.node.ID) {
+		if slices.Contains(s.targets[g.Name], m.node.ID) && !m.cannotStart(g.Name) {
 			successors = append(successors, i)
 			reported := eligibility.Of(s.in.Nodes[m.node.ID].Reports[g.Name].Unfit)
 			anyEligible = anyEligible || reported.Effect < eligibility.Excluded
@@ -106,16 +109,16 @@ const maxNamedNodes = 3
 // lackOfSuccessor returns the outcome for a group that no node gets.
 func (s *scenario) lackOfSuccessor(g *fsm.Group) nodestatus.Outcome {
 	var faults, choices, awaitingRole []string
-	// A rolling restart waits while the restarted node is still drained, and must not wait for ever because
-	// a third node has a fault.
-	hasDrainedStandby := false
 	for _, m := range s.members {
 		if m.node.Role != fsm.Member || m.node.ID == s.owner {
 			continue
 		}
 		v := s.next.Verdict(m.node, g)
-		hasDrainedStandby = hasDrainedStandby || v.Has(eligibility.Drained) && !v.Has(eligibility.ZeroPriority)
 		switch {
+		case !v.IsChosen() && m.cannotStart(g.Name):
+			faults = append(faults, m.node.Name+" "+cannotStart)
+		case s.hasQuorum && m.hasFailingDisk() && !isRuledOutAnyway(v):
+			return describeDisk(m)
 		case !v.IsChosen():
 			faults = append(faults, describeExclusion(m.node.Name, v))
 		case v.Has(eligibility.UnknownRole) && !v.HasFault() && eligibility.IsAllowed(s.in.State, m.node, g):
@@ -128,11 +131,40 @@ func (s *scenario) lackOfSuccessor(g *fsm.Group) nodestatus.Outcome {
 		return s.lackOfRole(g, awaitingRole)
 	}
 	o := s.down(nodestatus.CodeNoStandby, listReasons(slices.Concat(faults, choices)))
-	o.ByDesign = o.ByDesign || len(faults) == 0 || hasDrainedStandby
+	o.ByDesign = o.ByDesign || len(faults) == 0 || s.hasDrainedStandby(g)
 	if !s.hasQuorum {
 		o.Notes = []string{s.describeLoss(s.in.State.NameOf(s.owner))}
 	}
 	return o
+}
+
+// isRuledOutAnyway reports whether a node would not get a group even if it were operational.
+func isRuledOutAnyway(v eligibility.Verdict) bool {
+	return slices.ContainsFunc(v, func(o eligibility.Obstacle) bool {
+		releases := o.Effect == eligibility.Failing && o.Group.WhenAllFail == fsm.AllFailRelease
+		return o.Reason != eligibility.NotOperational && (o.Effect == eligibility.Excluded || releases)
+	})
+}
+
+// hasDrainedStandby reports whether a drain keeps g from another node. A rolling restart waits while the
+// restarted node is still drained, and must not wait for ever because a third node has a fault.
+func (s *scenario) hasDrainedStandby(g *fsm.Group) bool {
+	return slices.ContainsFunc(s.members, func(m member) bool {
+		return m.node.Role == fsm.Member && m.node.ID != s.owner && s.in.State.Drained[m.node.ID] && !g.Excludes(m.node.Name)
+	})
+}
+
+const cannotStart = "cannot run the before_active hook"
+
+// failedStartNotes names the standbys that may get g before its successor does, and fail to start it.
+func (s *scenario) failedStartNotes(g *fsm.Group) (notes []string) {
+	for _, m := range s.members {
+		isStandby := m.cannotStart(g.Name) && m.node.ID != s.owner && eligibility.IsAllowed(s.in.State, m.node, g)
+		if isStandby && len(notes) < maxNamedNodes {
+			notes = append(notes, m.node.Name+" may be tried first, but "+cannotStart)
+		}
+	}
+	return notes
 }
 
 // lackOfRole returns the outcome for a group that the named nodes would get if they had the role.
@@ -188,6 +220,23 @@ func (s *scenario) obstacleToTakeover(g *fsm.Group, successors []int) nodestatus
 		if doubt := s.doubtAbout(i); doubt.Result != "" {
 			return doubt
 		}
+		if doubt := s.doubtAboutGroup(s.members[i], g); doubt.Result != "" {
+			return doubt
+		}
+	}
+	return nodestatus.Outcome{}
+}
+
+// doubtAboutGroup returns an unknown outcome if it is not known whether m can serve g, and otherwise zero.
+func (s *scenario) doubtAboutGroup(m member, g *fsm.Group) nodestatus.Outcome {
+	switch {
+	case m.MoreUnstartable && s.in.State.Document.HasBeforeActive(g):
+		o := unknown(nodestatus.CodeStartHook,
+			m.node.Name+" "+cannotStart+" of many groups; run the command there to see which")
+		o.ByDesign = s.hasDrainedStandby(g)
+		return o
+	case s.in.Nodes[m.node.ID].Reports[g.Name].Unfit == election.UnfitNoLAN && !m.HasLANFault && !g.UsesBGP():
+		return unknown(nodestatus.CodeSettling, m.node.Name+" has yet to confirm that it reaches the LAN")
 	}
 	return nodestatus.Outcome{}
 }

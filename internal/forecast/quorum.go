@@ -30,8 +30,8 @@ func (w *world) quorumWithout(gone fsm.InstanceID) quorum {
 		best := worst
 		best.Ready = true
 		best.Lagging = false
-		if w.in.Nodes[m.node.ID].VoterReady {
-			best.UnableReason = "" // the node only reaches no majority, and still votes for the nodes that it reaches
+		if w.in.Nodes[m.node.ID].VoterReady || m.hasFailingDisk() {
+			best.UnableReason = "" // a node that only reaches no majority still votes for the nodes that it reaches
 		}
 		best.UnreachableVoters = nil // established connections may still work
 		if q.doubt.Result == "" && diagnose.IsWorkingVoter(best) {
@@ -61,6 +61,8 @@ func describeDoubt(m member, worst nodestatus.MemberStatus) nodestatus.Outcome {
 	case len(worst.UnreachableVoters) > 0:
 		return unknown(nodestatus.CodeUnreliable,
 			worst.Name+" cannot connect to "+humanize.JoinTruncated(worst.UnreachableVoters)+" over TCP")
+	case m.hasFailingDisk():
+		return describeDisk(m)
 	case worst.UnableReason != "":
 		return unknown(nodestatus.CodeUnreliable, worst.Name+" reaches no majority of the voters")
 	case !worst.Ready:
@@ -69,6 +71,10 @@ func describeDoubt(m member, worst nodestatus.MemberStatus) nodestatus.Outcome {
 		return unknown(nodestatus.CodeSettling, worst.Name+" has not caught up with the Raft log")
 	}
 	return nodestatus.Outcome{}
+}
+
+func describeDisk(m member) nodestatus.Outcome {
+	return unknown(nodestatus.CodeUnreliable, m.status.Name+" is not operational: "+m.status.UnableReason)
 }
 
 func describeLoss(m member) nodestatus.Outcome {

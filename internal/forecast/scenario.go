@@ -121,6 +121,9 @@ func (s *scenario) inputsOf(leader int) *placement.Inputs {
 		case s.hasQuorum && n.Unable == "" && diagnose.SpareVotes(s.best[i], s.best) < 0:
 			n.Unable = "it would reach no majority of the voters"
 		}
+		if m.node.ID != s.owner {
+			n.Reports = m.reportsAfterStarts
+		}
 		n.LacksContact = leader != noLeader && diagnose.AreCut(s.best[leader], s.best[i])
 		n.ConfirmedContact = true
 		in.Nodes[m.node.ID] = n
@@ -215,6 +218,8 @@ func (s *scenario) doubtAbout(i int) nodestatus.Outcome {
 	switch {
 	case m.Lossy:
 		return describeLoss(m)
+	case m.hasFailingDisk():
+		return describeDisk(m)
 	case slices.ContainsFunc(s.leaders, cannotConnect):
 		return unknown(nodestatus.CodeUnreliable, "the next leader may be unable to connect to "+m.status.Name+" over TCP")
 	case !s.isQuorumCertain, diagnose.SpareVotes(leaseCase, s.worst) < 0:

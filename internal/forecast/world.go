@@ -4,8 +4,10 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/eligibility"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/placement"
 	"github.com/quorate/quorate/internal/util/humanize"
@@ -34,7 +36,18 @@ type member struct {
 	status nodestatus.MemberStatus
 	diagnose.Caveats
 	// unreported means that the node is running, but this node has no current report from it.
-	unreported bool
+	unreported         bool
+	reportsAfterStarts map[string]placement.Report // see afterFailedStarts
+}
+
+// hasFailingDisk reports whether the member cannot write to its disk. A full disk may still have room for
+// the few writes of a failover, so the member's part in one is unknown.
+func (m member) hasFailingDisk() bool { return m.status.UnableCode == nodestatus.CodeDiskFailed }
+
+// cannotStart reports whether the member is known to be unable to run the before_active hook of a group.
+func (m member) cannotStart(group string) bool {
+	_, found := slices.BinarySearch(m.Unstartable, group)
+	return found
 }
 
 func newWorld(s *nodestatus.Status, in *placement.Inputs) *world {
@@ -79,6 +92,7 @@ func (w *world) addMember(s *nodestatus.Status, node fsm.Node, m nodestatus.Memb
 			Ready:             m.Ready,
 			Lagging:           m.Lagging,
 			UnableReason:      m.UnableReason,
+			UnableCode:        m.UnableCode,
 			UnreachableVoters: m.UnreachableVoters,
 			CutVoters:         m.CutVoters,
 		},
@@ -86,11 +100,27 @@ func (w *world) addMember(s *nodestatus.Status, node fsm.Node, m nodestatus.Memb
 		unreported: isCurrent && m.Alive && !n.Stopping && m.UnableReason == "" && (!n.Recent || n.LacksConfig),
 	}
 	added.Lossy = added.Lossy || n.HeavyLoss
+	added.reportsAfterStarts = afterFailedStarts(n.Reports, added)
 	if added.unreported {
 		n.Outdated = true
 		w.in.Nodes[node.ID] = n
 	}
 	w.members = append(w.members, added)
+}
+
+// afterFailedStarts returns the reports of m as they will be once it has tried to start the groups whose
+// before_active hook it cannot run. The decision that counts is the one after those attempts.
+func afterFailedStarts(reports map[string]placement.Report, m member) map[string]placement.Report {
+	if len(m.Unstartable) > 0 {
+		reports = maps.Clone(reports)
+	}
+	for _, group := range m.Unstartable {
+		if r := reports[group]; eligibility.Of(r.Unfit).Effect < eligibility.Failing {
+			r.Unfit = election.UnfitBackoff
+			mapsx.Set(&reports, group, r)
+		}
+	}
+	return reports
 }
 
 // whyBlind returns an unknown outcome if this node cannot make any forecast, and otherwise zero.

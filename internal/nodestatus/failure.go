@@ -55,13 +55,18 @@ func describeFailures(all []Failure) (texts []string) {
 func (s Status) WithoutOutput() Status {
 	s.VIPs = append([]VIPStatus{}, s.VIPs...)
 	for i := range s.VIPs {
-		v := &s.VIPs[i]
-		failures := slicesx.Map(v.Failures, Failure.WithoutOutput)
-		weighted := slicesx.Map(v.WeightedFailures, Failure.WithoutOutput)
-		v.SetFailures(failures, weighted)
-		if v.ProblemCode == CodeFailing {
-			v.Problem = strings.Join(v.FailingReasons, "; ")
-		}
+		s.VIPs[i] = s.VIPs[i].WithoutOutput()
 	}
 	return s
+}
+
+// WithoutOutput is like Status.WithoutOutput for one group.
+func (v VIPStatus) WithoutOutput() VIPStatus {
+	failures := slicesx.Map(v.Failures, Failure.WithoutOutput)
+	weighted := slicesx.Map(v.WeightedFailures, Failure.WithoutOutput)
+	v.SetFailures(failures, weighted)
+	if v.ProblemCode == CodeFailing {
+		v.Problem = strings.Join(v.FailingReasons, "; ")
+	}
+	return v
 }

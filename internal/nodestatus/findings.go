@@ -25,11 +25,14 @@ type Finding struct {
 	Group string `json:"group,omitempty"`
 	// The affected groups. A finding that another node has reported may list only the first.
 	Groups []string `json:"groups,omitempty"`
-	// The codes of the findings that explain this one. The text output omits a finding that has any.
+	// The codes of the findings that explain this one. The text output shows a finding that has any only
+	// as a consequence.
 	CausedBy []Code `json:"caused_by,omitempty"`
-	Message  string `json:"what"`           // human-readable description of the finding
-	Advice   string `json:"do,omitempty"`   // recommended action
-	Page     string `json:"page,omitempty"` // the relevant page of the manual
+	// Human-readable summary of the findings that this one explains; absent if it has a cause itself.
+	Consequences []string `json:"consequences,omitempty"`
+	Message      string   `json:"what"`           // human-readable description of the finding
+	Advice       string   `json:"do,omitempty"`   // recommended action
+	Page         string   `json:"page,omitempty"` // the relevant page of the manual
 }
 
 // A ReportedFinding is a finding about the cluster or a VIP that only one node can observe, such as
@@ -41,7 +44,8 @@ type ReportedFinding struct {
 	// The exact condition; absent if the reporting node runs a release without codes.
 	Code Code `json:"code,omitempty"`
 	Subject
-	// Severity: warning, broken (the next failover would fail), outage or unsafe.
+	// Severity: warning, broken (the next failover would fail), outage or unsafe. A note only adds details
+	// to a finding that the receiver makes itself.
 	Grade   string `json:"grade"`
 	Message string `json:"what"`         // Human-readable description of the finding.
 	Advice  string `json:"do,omitempty"` // Recommended action.
@@ -57,4 +61,13 @@ type ReportedFinding struct {
 	Addresses []string `json:"addresses,omitempty"`
 	// The setting makes further VIPs unreachable.
 	MoreAddresses bool `json:"more_addresses,omitempty"`
+	// The first few of the groups whose before_active hook the reporting node cannot run.
+	Unstartable []string `json:"unstartable,omitempty"`
+	// The node cannot run the before_active hooks of further groups.
+	MoreUnstartable bool `json:"more_unstartable,omitempty"`
+	// In a note about check-failed: interface-down if only tracked interfaces fail.
+	FailingCode Code `json:"failing_code,omitempty"`
 }
+
+// IsNote reports whether r only adds details to a finding that the receiver makes itself.
+func (r ReportedFinding) IsNote() bool { return r.Grade == finding.Note.String() }

@@ -32,8 +32,8 @@ type Outcome struct {
 	Reason string `json:"reason,omitempty"` // Human-readable reason for any result but healthy.
 	// Human-readable caveats that do not change the result.
 	Notes []string `json:"notes,omitempty"`
-	// The group goes down because of the operator's choice: priorities, roles, drains, or a cluster
-	// with fewer than three voters.
+	// The group goes down, or to an unhealthy node, because of the operator's choice: priorities, roles,
+	// drains, or a cluster with fewer than three voters.
 	ByDesign bool `json:"by_design,omitempty"`
 }
 
@@ -54,9 +54,10 @@ const (
 	CodeOtherRole    Code = "other-role"    // down: no other node has the role
 	CodeAddressTaken Code = "address-taken" // down: another host uses one of the VIPs
 	CodeAddingVIPs   Code = "adding-vips"   // unknown: the owner has yet to add a VIP, which may be taken
+	CodeStartHook    Code = "start-hook"    // unknown: a successor cannot run many before_active hooks
 	CodeLacksReports Code = "lacks-reports" // unknown: the reports of some node do not arrive here
 	CodeSettling     Code = "settling"      // unknown: something has just changed
-	CodeUnreliable   Code = "unreliable"    // unknown: the failover depends on a faulty path, or on a race
+	CodeUnreliable   Code = "unreliable"    // unknown: the failover depends on a faulty path or disk, or on a race
 )
 
 // Describe completes the sentence "if the owner fails, ".

@@ -60,6 +60,13 @@ const (
 	CodeUnconfirmed     Code = "without-proof"
 )
 
+// CodeInterfaceDown is the VIPStatus.FailingCode if tracked interfaces are down, and no health check
+// fails. The other values are results of IneligibleCode.
+const CodeInterfaceDown Code = "interface-down"
+
+// CodeNoMajority is the MemberStatus.UnableCode of a node that exchanges UDP with too few voters.
+const CodeNoMajority Code = "no-majority"
+
 // The codes of what an owner waits for before it brings up the VIPs.
 const (
 	CodeOtherStopping Code = "other-stopping" // the service stops on another node
@@ -77,7 +84,10 @@ type Problem struct {
 	Group string `json:"group,omitempty"`
 	// With the code manual-vip, the VIP if the fence blocks it on this host.
 	Address string `json:"address,omitempty"`
-	Message string `json:"what"` // Human-readable description of the problem.
+	// The node to which a connection fails, if that is the problem.
+	To      string `json:"to,omitempty"`
+	Message string `json:"what"`         // Human-readable description of the problem.
+	Hint    string `json:"do,omitempty"` // How to fix the problem, unless the description says so.
 }
 
 // RepeatsField reports whether the problem only repeats another field of the status. Such problems

@@ -27,3 +27,13 @@ func (v *VIPStatus) StopHookFailureOn(node string) (StopHookFailure, bool) {
 	}
 	return StopHookFailure{}, false
 }
+
+// UnusableHooks describes the hook programs that a node cannot run.
+type UnusableHooks struct {
+	// Human-readable description of one such program, preferably that of a before_active hook.
+	Description string `json:"what"`
+	Hint        string `json:"do"`       // How to fix that program.
+	Programs    int    `json:"programs"` // Number of such programs.
+	// Groups that cannot start on the node, because a before_active hook has such a program.
+	Unstartable []string `json:"unstartable,omitempty"`
+}

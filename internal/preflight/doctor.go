@@ -13,6 +13,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/config/installed"
 	"github.com/quorate/quorate/internal/doctor"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/internal/finding"
@@ -124,25 +125,9 @@ func examineActive(cfg *config.Config) []Finding {
 		return r.Findings
 	}
 	own := *cfg
-	own.Document = usedBy(cfg.Node, cfg.Document)
+	own.Document = installed.UsedBy(cfg.Node, cfg.Document)
 	r.checkGroups(&own, config.WithoutVIPs(cfg.Document, links))
 	return slices.DeleteFunc(r.Findings, func(f Finding) bool { return !f.isAboutGroups() && f.ID != finding.Unknown })
-}
-
-// usedBy returns doc with only the groups that the node may hold, and their health checks and hooks.
-func usedBy(node string, doc fsm.Document) fsm.Document {
-	doc.Groups = slices.DeleteFunc(slices.Clone(doc.Groups), func(g fsm.Group) bool { return g.Excludes(node) })
-	if len(doc.Groups) == 0 {
-		return fsm.Document{}
-	}
-	used := map[string]bool{}
-	for _, g := range doc.Groups {
-		for _, name := range g.Checks {
-			used[name] = true
-		}
-	}
-	doc.Checks = slices.DeleteFunc(slices.Clone(doc.Checks), func(c fsm.Check) bool { return !used[c.Name] })
-	return doc
 }
 
 // summarize converts findings to the form in which they leave the host.

@@ -98,6 +98,10 @@ func MeasureRTT(ctx context.Context, network peerlink.Network, t token.Witness) 
 // ErrConnect marks a failure to open a TCP connection to the witness.
 var ErrConnect = errors.New("connect to the witness")
 
+// ErrWrongKey means that the server at the witness's address is not the one that the token names.
+var ErrWrongKey = errors.New("the server does not match the witness token: another witness uses the address, or " +
+	"the witness has a new key; copy the output of `quorate witness --token` into `witness:` on every node")
+
 // dial opens a TLS connection for a registration and verifies that the server's key matches the
 // token. It also returns the round-trip time, measured as the duration of the TCP connect.
 func dial(ctx context.Context, network peerlink.Network, t token.Witness) (*tls.Conn, time.Duration, error) {
@@ -110,8 +114,7 @@ func dial(ctx context.Context, network peerlink.Network, t token.Witness) (*tls.
 	// PublicKeyTLS can fail only when it is given a private key, and none is passed here.
 	tlsConfig, _ := peerlink.PublicKeyTLS(nil, func(key ed25519.PublicKey) error {
 		if !t.MatchesKey(key) {
-			return errors.New("the server does not match the witness token: another witness uses the address, or " +
-				"the witness has a new key; copy the output of `quorate witness --token` into `witness:` on every node")
+			return ErrWrongKey
 		}
 		return nil
 	})

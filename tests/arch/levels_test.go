@@ -21,7 +21,7 @@ var levelName = regexp.MustCompile(`([lL]evel|[fF]ormatVersion)(\(\))?$`)
 
 // numericLevels lists, by file and source text, the places that are not format gates.
 var numericLevels = map[string]string{
-	"internal/cluster/witness.go: w.info.Level > 0": "zero means that the witness has not answered yet",
+	"internal/cluster/witnessstatus.go: w.info.Level > 0": "zero means that the witness has not answered yet",
 }
 
 // TestFormatGatesHaveNames fails if product code compares a format version with a number, or

@@ -67,6 +67,8 @@ func WriteDoctor(p *termui.Page, r doctor.Report) {
 
 func writeDoctorVerdict(p *termui.Page, r doctor.Report) {
 	switch {
+	case r.Broken > 0 && r.Uncertain:
+		p.StyledLine(termui.Bad, "BROKEN: %s may break a failover", humanize.Count(r.Broken, "finding"))
 	case r.Broken > 0:
 		p.StyledLine(termui.Bad, "BROKEN: %s would break a failover", humanize.Count(r.Broken, "finding"))
 	case r.Warnings > 0:

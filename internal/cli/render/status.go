@@ -53,6 +53,7 @@ func WriteStatus(p *termui.Page, st nodestatus.Status, findings []diagnose.Findi
 	for _, f := range listed {
 		verdict := f.Severity.Verdict()
 		writeFinding(p, verdict, fmt.Sprintf("- %s: %s", verdict, diagnose.WithID(f.Message, f.ID)), f.Advice)
+		writeConsequences(p, f)
 	}
 	writeOmitted(p, len(others)-len(listed))
 }
@@ -61,6 +62,9 @@ func WriteStatus(p *termui.Page, st nodestatus.Status, findings []diagnose.Findi
 func WriteHeadline(p *termui.Page, st nodestatus.Status, findings []diagnose.Finding) {
 	v := diagnose.Summarize(st, findings)
 	writeFinding(p, v.Verdict, strings.ToUpper(v.Verdict.String())+": "+v.Headline, v.Advice)
+	if len(findings) > 0 {
+		writeConsequences(p, findings[0])
+	}
 	p.Line("%s", v.Basis)
 	p.WriteString("\n")
 }
@@ -78,6 +82,12 @@ func writeFinding(p *termui.Page, verdict finding.Severity, line, advice string)
 	p.StyledLine(style, "%s", line)
 	if advice != "" {
 		p.HangingLine("      ", "  fix: %s", advice)
+	}
+}
+
+func writeConsequences(p *termui.Page, f diagnose.Finding) {
+	for _, line := range f.Consequences {
+		p.HangingLine("      ", "  consequence: %s", line)
 	}
 }
 

@@ -16,13 +16,16 @@ type ScriptDefect struct {
 	RunsInShell bool
 }
 
+// maxShebangSize is how much of a file the kernel reads to find its interpreter (BINPRM_BUF_SIZE).
+const maxShebangSize = 256
+
 // FindScriptDefect examines the script with the absolute path name in root. The result is zero if
 // the #! line is usable, or if name is not a readable text file.
 func FindScriptDefect(root fs.FS, name string) ScriptDefect {
 	if isEmptyFile(root, name) {
 		return ScriptDefect{Text: name + " is empty", Hint: "restore its contents"}
 	}
-	script := readText(root, name)
+	script := readStart(root, name, maxShebangSize)
 	firstLine, _, _ := strings.Cut(script, "\n")
 	command, hasShebang := strings.CutPrefix(firstLine, "#!")
 	// The kernel splits the line at spaces and tabs, so a carriage return is part of the last word.

@@ -17,7 +17,7 @@ import (
 // inspects files with the caller's privileges and executes nothing.
 func Missing(doc fsm.Document) []config.Problem {
 	var p problemList
-	loadSandbox := sync.OnceValue(func() sandbox { return loadDaemonUnit(os.DirFS("/")).sandbox() })
+	loadSandbox := sync.OnceValue(loadHostSandbox)
 	for _, a := range doc.Actions() {
 		switch action := a.Does.(type) {
 		case fsm.CommandCheck:
@@ -29,6 +29,8 @@ func Missing(doc fsm.Document) []config.Problem {
 	}
 	return p
 }
+
+func loadHostSandbox() sandbox { return loadDaemonUnit(os.DirFS("/")).sandbox() }
 
 type problemList []config.Problem
 

@@ -120,7 +120,10 @@ func findPaths(text string) (out []string) {
 // readText returns the contents of the file with the absolute path name. It returns "" unless that
 // is a readable, regular text file of at most maxScriptSize bytes. Opening a FIFO would block, and
 // so can reading a file in /proc or /sys.
-func readText(root fs.FS, name string) string {
+func readText(root fs.FS, name string) string { return readStart(root, name, maxScriptSize) }
+
+// readStart is like readText, but reads at most limit bytes.
+func readStart(root fs.FS, name string, limit int64) string {
 	if isUnder(name, "/proc", "/sys", "/dev") {
 		return ""
 	}
@@ -133,7 +136,7 @@ func readText(root fs.FS, name string) string {
 		return ""
 	}
 	defer f.Close()
-	b, err := io.ReadAll(io.LimitReader(f, maxScriptSize))
+	b, err := io.ReadAll(io.LimitReader(f, limit))
 	if err != nil || slices.Contains(b, 0) {
 		return ""
 	}

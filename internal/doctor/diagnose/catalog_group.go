@@ -26,7 +26,8 @@ var groupCatalog = map[finding.ID]catalogEntry{
 		topic: "hooks.md#when-a-hook-fails",
 	},
 	finding.Program: {
-		cause:  "A program, user or CA file of a health check or hook is missing or unusable on a node.",
+		cause: "A program, user or CA file of a health check or hook is missing or unusable on a node. " +
+			"Each daemon checks the programs of its hooks every few seconds; `quorate doctor` checks the rest.",
 		impact: "the health check or hook fails whenever it runs on that node",
 		advice: "install the same programs, users and files on every node that may hold the group",
 		topic:  "hooks.md#permissions-of-scripts",

@@ -167,7 +167,8 @@ var interfaceCatalog = map[finding.ID]catalogEntry{
 		topic: "addresses.md#vips-configured-outside-quorate",
 	},
 	finding.Device: {
-		cause:  "The interface of a group does not exist, is down, has no carrier, or has ARP disabled.",
+		cause: "The interface of a group, or the one with the node address, does not exist, is down, has no carrier, " +
+			"or has ARP disabled.",
 		impact: "this node cannot hold VIPs on that interface",
 		advice: "check `ip link show INTERFACE`; bring it up, or correct vips.GROUP.interface",
 	},

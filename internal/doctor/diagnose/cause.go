@@ -108,7 +108,9 @@ func unformedFinding(s nodestatus.Status) Finding {
 		return newFinding(finding.Quorum, finding.Outage, fmt.Sprintf("the cluster is not formed yet (%s)", s.State),
 			"start quorate on every node in `peers`; each must be reachable once to form the cluster").withCode(codeNotFormed)
 	case f.AwaitingQuorum:
-		return awaitingQuorumFinding(s).withCode(CodeNoQuorum)
+		awaiting := awaitingQuorumFinding(s).withCode(CodeNoQuorum)
+		awaiting.summary = "no quorum since startup"
+		return awaiting
 	case f.Step == nodestatus.FormationPhase(election.StepJoin):
 		return newFinding(finding.Joining, finding.Warning, "this node is joining its cluster: "+f.Reason,
 			"wait until `quorate members` shows READY yes")
@@ -176,21 +178,46 @@ func noQuorumFinding(s nodestatus.Status) Finding {
 		f.Message = fmt.Sprintf("no quorum: %s unreachable, and may hold the same VIPs that this node holds without quorum",
 			joinWithVerb(unreachable))
 	}
+	f.summary = f.Message
 	switch responds := func(l nodestatus.LinkStatus) bool { return l.State != nodestatus.LinkNoReply }; {
 	case udpBlocked != nil:
 		f.Message += "; " + udpBlockedMessage(s, udpBlocked...)
 		f.Advice = udpBlockedAdvice(s, udpBlocked...)
+		f.peers = membersWithLink(s, nodestatus.LinkOK)
 	case stopped != nil:
 		f.Advice = "start quorate on " + strings.Join(stopped, " and ") + "; if it is running, " +
 			firewallAdvice(addresses...)
 	case len(unreachable) == others && len(s.Links) > 0 && !slices.ContainsFunc(s.Links, responds):
-		f.Advice = "this node cannot reach any other host: check its own cable, interface and network, and " +
-			firewallAdvice(addresses...)
+		f = asCutOff(s, f, addresses)
 	default:
 		f.Advice = "start the unreachable nodes, and " + firewallAdvice(addresses...) +
 			"; if a majority is permanently lost, see `quorate recover --help`"
 	}
 	return f
+}
+
+// asCutOff completes the finding about the loss of quorum on a node to which no host responds. addresses are
+// those of the other voters.
+func asCutOff(s nodestatus.Status, f Finding, addresses []string) Finding {
+	suspects := "its own cable, interface and network"
+	if link := s.NodeInterface; link != nil && link.Carrier && isAlone(s) {
+		f.Message += "; no host responds although " + link.Name + " has carrier, so " + s.Node + " is probably cut off"
+		suspects = "the VLAN and the switch port of " + link.Name
+	}
+	f.Advice = "this node cannot reach any other host: check " + suspects + ", and " + firewallAdvice(addresses...) +
+		"; if the other hosts are off, start them"
+	f.peers = membersWithLink(s, nodestatus.LinkNoReply)
+	return f
+}
+
+// membersWithLink returns the names of the members to which the last connection had the given outcome.
+func membersWithLink(s nodestatus.Status, state nodestatus.LinkState) (names []string) {
+	for _, m := range s.Members {
+		if linkStateTo(s, m.Address) == state {
+			names = append(names, m.Name)
+		}
+	}
+	return names
 }
 
 func joinWithVerb(names []string) string {
@@ -223,8 +250,8 @@ func unreachableFinding(s nodestatus.Status, m nodestatus.MemberStatus) Finding 
 	advice := fmt.Sprintf("check its host and %s on it, and %s; if it is permanently lost: %s",
 		service.Status(), firewallAdvice(m.Address), lostAdvice)
 	f := newFinding(finding.NodeSilent, finding.Warning, "node "+name+" is unreachable", advice).about(m.Name)
-	if m.Voter && FaultTolerance(s.AllVoters()) < 1 {
-		f.Severity = finding.Broken
+	if m.Voter {
+		f.Severity = voterLossSeverity(s)
 	}
 	switch link := linkStateTo(s, m.Address); {
 	case m.ReplacedBy != "":
@@ -234,8 +261,8 @@ func unreachableFinding(s nodestatus.Status, m nodestatus.MemberStatus) Finding 
 	case m.UDPBlocked && !m.Indirect:
 		f.Message += ": " + udpBlockedMessage(s, m)
 		f.Advice = udpBlockedAdvice(s, m)
-	case !m.Voter && m.Version != "" && !mayLeave(m):
-		// The node is visible through gossip, but does not take part in leases yet.
+	case !m.Voter && (m.Version != "" || m.Starting) && !mayLeave(m):
+		// The node is new or visible through gossip, but does not take part in leases yet.
 		f = newFinding(finding.Joining, finding.Warning, "node "+name+" is joining",
 			"wait until `quorate members` shows READY yes").about(m.Name)
 	case m.Indirect:
@@ -261,6 +288,8 @@ func unreachableFinding(s nodestatus.Status, m nodestatus.MemberStatus) Finding 
 		f.Advice = fmt.Sprintf("%s on it; %s shows its last activity", service.Restart(), service.Log())
 	case link == nodestatus.LinkNoReply:
 		f.Message += ": its host does not respond"
+		f.Advice = fmt.Sprintf("check that its host is powered on, then its cable and VLAN, and %s; if it is permanently lost: %s",
+			firewallAdvice(m.Address), lostAdvice)
 	}
 	return f
 }

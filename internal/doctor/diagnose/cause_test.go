@@ -122,7 +122,7 @@ func TestRootCauseComesFirst(t *testing.T) {
 		"a daemon is frozen": {formed(true, "n3", link("3", "hangs")), finding.Warning,
 			"node n3 (10.0.0.3:7950) is unreachable: its host responds", "`systemctl restart quorate`", "remove"},
 		"a host is gone": {formed(true, "n3", link("3", "silent")), finding.Warning,
-			"node n3 (10.0.0.3:7950) is unreachable: its host does not respond", "check its host", ""},
+			"node n3 (10.0.0.3:7950) is unreachable: its host does not respond", "check that its host is powered on", ""},
 		"two daemons are stopped": {formed(false, "n2 n3", link("2", "closed"), link("3", "closed")), finding.Outage,
 			"no quorum: n2 and n3 are unreachable", "start quorate on n2 and n3", "recover"},
 		"partitioned": {formed(false, "n2 n3", link("2", "silent"), link("3", "silent")), finding.Outage,

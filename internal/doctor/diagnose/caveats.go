@@ -14,6 +14,13 @@ type Caveats struct {
 	Settings []HostSetting
 	// TakenAddress means that another host uses a VIP of a group that the node owns.
 	TakenAddress bool
+	// HasLANFault means that the status has a finding about a LAN that the node does not reach. Without one,
+	// a node that reports a lack of LAN is only waiting for proof.
+	HasLANFault bool
+	// Unstartable lists the groups whose before_active hook the node cannot run, sorted by name.
+	Unstartable []string
+	// MoreUnstartable means that Unstartable is incomplete.
+	MoreUnstartable bool
 }
 
 // A HostSetting is a setting that would keep clients from reaching some VIPs on a node.
@@ -40,17 +47,25 @@ func hasClearLoss(m nodestatus.MemberStatus) bool {
 // CaveatsOf returns the caveats of the member m.
 func CaveatsOf(s *nodestatus.Status, m nodestatus.MemberStatus) (c Caveats) {
 	if m.Name == s.Node {
+		c.HasLANFault = slices.ContainsFunc(s.VIPs, func(v nodestatus.VIPStatus) bool { return v.FailingCode == codeLacksLAN })
 		c.Lossy = slices.ContainsFunc(s.Members, hasClearLoss)
 		c.TakenAddress = slices.ContainsFunc(s.VIPs, func(v nodestatus.VIPStatus) bool { return v.Conflict != nil })
 		for _, setting := range s.Settings {
 			c.Settings = append(c.Settings, HostSetting{ID: setting.ID, Addresses: setting.Addresses})
 		}
+		if s.UnusableHooks != nil {
+			c.Unstartable = s.UnusableHooks.Unstartable
+		}
 		return c
 	}
+	c.HasLANFault = len(m.Ineligible[string(codeLacksLAN)]) > 0
 	for _, r := range m.Findings {
 		switch {
 		case r.ID == finding.PacketLoss:
 			c.Lossy = true
+		case r.ID == finding.Program:
+			c.Unstartable = r.Unstartable
+			c.MoreUnstartable = r.MoreUnstartable
 		case r.ID == finding.DuplicateAddress:
 			c.TakenAddress = true
 		case slices.Contains(settingIDs, r.ID):

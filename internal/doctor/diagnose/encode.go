@@ -17,16 +17,17 @@ func EncodeForStatus(all []Finding) []nodestatus.Finding {
 	out := make([]nodestatus.Finding, len(all))
 	for i, f := range all {
 		out[i] = nodestatus.Finding{
-			ID:       f.ID,
-			Code:     f.Code,
-			Grade:    f.Severity.Verdict(),
-			Subject:  f.Subject,
-			Group:    f.Group,
-			Groups:   f.Groups,
-			CausedBy: f.CausedBy,
-			Message:  f.Message,
-			Advice:   f.Advice,
-			Page:     f.Page,
+			ID:           f.ID,
+			Code:         f.Code,
+			Grade:        f.Severity.Verdict(),
+			Subject:      f.Subject,
+			Group:        f.Group,
+			Groups:       f.Groups,
+			CausedBy:     f.CausedBy,
+			Consequences: f.Consequences,
+			Message:      f.Message,
+			Advice:       f.Advice,
+			Page:         f.Page,
 		}
 	}
 	return out
@@ -78,8 +79,8 @@ func decodePreflight(node string, found doctor.Finding) (Finding, bool) {
 	return newFinding(found.ID, severity, found.Message, advice).withCode(found.Code).about(node), true
 }
 
-// maxReportedAddresses limits the VIPs in a reported finding, which must fit into a datagram.
-const maxReportedAddresses = 8
+// maxReportedNames limits the VIPs or groups in a reported finding, which must fit into a datagram.
+const maxReportedNames = 8
 
 // encodeReported converts a finding to the form in which a node sends it to the others. The caller
 // adds the state of the group.
@@ -92,9 +93,11 @@ func encodeReported(f Finding) nodestatus.ReportedFinding {
 		Message:       f.Message,
 		Advice:        f.Advice,
 		GroupCount:    len(f.Groups),
-		Addresses:     f.blocked[:min(len(f.blocked), maxReportedAddresses)],
-		MoreAddresses: len(f.blocked) > maxReportedAddresses,
+		Addresses:     f.blocked[:min(len(f.blocked), maxReportedNames)],
+		MoreAddresses: len(f.blocked) > maxReportedNames,
 	}
+	r.Unstartable = f.lostGroups[:min(len(f.lostGroups), maxReportedNames)]
+	r.MoreUnstartable = len(f.lostGroups) > maxReportedNames
 	if len(f.Groups) > 0 {
 		r.Group = f.Groups[0]
 	}
@@ -110,6 +113,7 @@ func decodeReported(node string, r nodestatus.ReportedFinding) (Finding, bool) {
 	}
 	f := newFinding(r.ID, severity, r.Message+" (reported by "+node+")", r.Advice).withCode(r.Code)
 	f.Subject = r.Subject
+	f.lostGroups = r.Unstartable
 	switch {
 	case r.Group == "":
 		f.Node = cmp.Or(f.Node, node)

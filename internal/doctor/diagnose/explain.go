@@ -7,9 +7,9 @@ import (
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/internal/eligibility"
 	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/nodestatus"
-	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
@@ -27,10 +27,46 @@ type explanation struct {
 // mismatchCodes are the codes of the findings about nodes that reject each other.
 var mismatchCodes = codesOf(slices.Sorted(maps.Keys(mismatchTexts))...)
 
-// explanations lists which findings explain which others. An effect disappears from the text, so an
+// pathCodes are the codes of the findings about paths between nodes.
+var pathCodes = append(codesOf(finding.TCP, finding.UDP, finding.NodeSilent, finding.PacketLoss, finding.NetworkPath,
+	finding.SinglePath, finding.LAN, finding.Witness), nodestatus.CodeWitnessNotRegistered)
+
+// standbyFaultCodes are the codes of the faults that keep a node from taking over some groups.
+var standbyFaultCodes = append(ineligibleCodes(eligibility.Faults()...), codesOf(finding.Check, finding.Program)...)
+
+// hostFaultCodes are the codes of the faults of one host that the forecast takes into account.
+var hostFaultCodes = slices.Concat(standbyFaultCodes, mismatchCodes,
+	codesOf(finding.NodeSilent, finding.NodeUnable, finding.TCP, finding.UDP),
+	codes{codeNodeInterfaceDown, codeOtherWitness, nodestatus.CodeDiskFailed, nodestatus.CodeWitnessNotRegistered,
+		nodestatus.CodeFenceDetached, nodestatus.CodeManualVIP})
+
+func (f *Finding) isHostFault() bool { return slices.Contains(hostFaultCodes, f.Code) }
+
+var (
+	cutOffCodes    = ineligibleCodes(election.UnfitCutOff)
+	noCarrierCodes = ineligibleCodes(election.UnfitNoCarrier)
+	// lostLinkCodes are the codes under which a node may fail for a group because it has lost a link.
+	lostLinkCodes = append(ineligibleCodes(election.UnfitNoLAN, election.UnfitCheckFailed), codeOf(finding.Check))
+)
+
+// explanations lists which findings explain which others. An effect loses its own advice, so an
 // entry belongs here only if the effect tells the operator nothing more to do. A code occurs as an
 // effect only in entries before those in which it is a cause.
 var explanations = []explanation{
+	// A host has lost a network.
+	{codes{codeNodeInterfaceDown}, codes{CodeNoQuorum, codeNotFormed}, anySubject},
+	{codes{codeNodeInterfaceDown}, slices.Concat(noCarrierCodes, cutOffCodes), dependsOnInterface},
+	{codes{codeNodeInterfaceDown}, codesOf(finding.Device), sameSubject},
+	{codes{codeNodeInterfaceDown}, codesOf(finding.NodeSilent), sameNode},
+	{codesOf(finding.Device), ineligibleCodes(election.UnfitNoDevice, election.UnfitNoCarrier), sameNode},
+	{codesOf(finding.Device), ineligibleCodes(election.UnfitNoLAN, election.UnfitCutOff), sameNode},
+	{append(codes{codeNodeInterfaceDown}, cutOffCodes...), pathCodes, isOnAllPaths},
+	{slices.Concat(codes{codeNodeInterfaceDown}, noCarrierCodes, cutOffCodes), lostLinkCodes, losesLink},
+
+	// The nodes disagree about the witness.
+	{codes{codeOtherWitness}, codesOf(finding.Witness), anySubject},
+	{codes{codeOtherWitness}, append(codesOf(finding.NodeUnable), pathCodes...), concernsPeer},
+
 	// The causes that doctor's probes find.
 	{codesOf(finding.Config, finding.KeyFile, finding.AddressGone, finding.ByHand), codesOf(finding.Daemon), sameNode},
 	{codesOf(finding.Config), codes{nodestatus.CodeReloadIncomplete}, sameNode},
@@ -38,16 +74,15 @@ var explanations = []explanation{
 	{codes{doctor.CodeCheckProgram}, codes{codeOf(finding.Check), unfitCode(election.UnfitCheckFailed.String())},
 		sameNode},
 	{codesOf(finding.Device), codesOf(finding.HostMismatch, finding.NoLAN), sameNode},
-	{codesOf(finding.Device), ineligibleCodes(election.UnfitNoDevice, election.UnfitNoCarrier), sameNode},
-	{codesOf(finding.Device), ineligibleCodes(election.UnfitNoLAN, election.UnfitCutOff), sameNode},
 	{codesOf(finding.HostMismatch), ineligibleCodes(election.UnfitNoDevice, election.UnfitKernelRefused), sameNode},
 	{codesOf(finding.IPv6Disabled), ineligibleCodes(election.UnfitKernelRefused, election.UnfitNoAdvertSource),
 		sameNode},
+	{codesOf(finding.UDP), codesOf(finding.TCP, finding.NodeSilent), hasSamePaths},
 	{codesOf(finding.TCP, finding.UDP), codesOf(finding.NodeSilent), breaksPath},
-	{codesOf(finding.UDP), codesOf(finding.NodeUnable), breaksPath},
-	{codesOf(finding.Disk), codesOf(finding.NodeUnable), breaksNode},
+	{codesOf(finding.UDP), codesOf(finding.NodeUnable, finding.NetworkPath), breaksPath},
+	{codesOf(finding.Disk), codes{codeOf(finding.NodeUnable), nodestatus.CodeDiskFailed}, breaksNode},
 	{codesOf(finding.TCP), codes{codeNoLeader}, isProbedPath},
-	{codesOf(finding.LAN), ineligibleCodes(election.UnfitNoLAN, election.UnfitCutOff), breaksPath},
+	{codesOf(finding.LAN), ineligibleCodes(election.UnfitNoLAN), breaksPath},
 	{codesOf(finding.OtherFence, finding.ForgedMAC), codesOf(finding.Unanswered), fromNode},
 	{codesOf(finding.NetworkPath), codesOf(finding.SinglePath), anySubject},
 	{codesOf(finding.SecondNetwork), codes{nodestatus.CodeNoSecondAddress}, sameNode},
@@ -60,16 +95,26 @@ var explanations = []explanation{
 	{codesOf(finding.AddressesChanged), codes{CodeNoQuorum, codeNotFormed, codeNoLeader, codeOf(finding.NodeUnable),
 		nodestatus.CodeAddressNotRegistered, nodestatus.CodeNotOperational}, anySubject},
 	{codesOf(finding.AddressesChanged), codesOf(finding.NodeSilent), sameNode},
+	{codesOf(finding.TCP, finding.NodeUnable), codesOf(finding.NodeSilent), blocksNode},
+	{codesOf(finding.TCP, finding.NodeUnable), append(codesOf(finding.Witness, finding.SinglePath, finding.PacketLoss),
+		nodestatus.CodeWitnessNotRegistered), blocksPaths},
+	{codes{nodestatus.CodeWitnessNotRegistered}, codesOf(finding.NodeSilent), blocksNode},
+	{codes{CodeNoQuorum}, codesOf(finding.NodeSilent), sameNode},
+	{codesOf(finding.NodeSilent), codesOf(finding.Witness), isOnAllPaths},
+	{codesOf(finding.NodeSilent), codesOf(finding.DuplicateAddress), isAmongPeers},
 	{codes{CodeNoQuorum}, codes{codeVIPUnknown, codeOf(finding.NotReady)}, anySubject},
 	{codesOf(finding.AddressGone), codes{nodestatus.CodeNotOperational}, sameNode},
 	{codesOf(finding.NodeSilent, finding.NodeUnable), codes{codeOwnerNotServing}, sameNode},
-	{codesOf(finding.NodeSilent), codesOf(finding.Standby), isOnlyStandby},
 	{codes{nodestatus.CodeDiskFailed}, codes{nodestatus.CodeLeaseBoundNotSaved, codeOf(finding.NotReady)}, sameNode},
 	{codes{nodestatus.CodeFenceDetached}, codes{nodestatus.IneligibleCode(election.UnfitKernelRefused)}, sameNode},
 	{codes{nodestatus.CodeManualVIP}, codes{nodestatus.IneligibleCode(election.UnfitManualAddress)}, sameNode},
 	{codes{nodestatus.CodeWitnessNotRegistered}, codesOf(finding.Witness), anySubject},
 	{codesOf(finding.ARPIgnore, finding.RPFilter), codesOf(finding.Unanswered), sameNode},
 	{codes{codeSuccessorMissing}, codes{codeVotersMissing}, anySubject},
+
+	// A fault of a standby leaves a group without one.
+	{codesOf(finding.NodeSilent, finding.NodeUnable), codesOf(finding.Standby), isStandby},
+	{standbyFaultCodes, codesOf(finding.Standby), isStandbyOfGroup},
 }
 
 // ineligibleCodes returns the codes of a node that is ineligible for one of the reasons, as the node
@@ -88,42 +133,6 @@ func mayExplain(cause, effect nodestatus.Code) bool {
 	})
 }
 
-func anySubject(_, _ *Finding) bool { return true }
-
-func sameNode(cause, effect *Finding) bool {
-	return effect.Node != "" && (cause.Node == effect.Node && cause.To == "" || slices.Contains(cause.peers, effect.Node))
-}
-
-// fromNode reports whether the cause is about the effect's node, or about the packets that it sends.
-func fromNode(cause, effect *Finding) bool { return cause.Node == effect.Node }
-
-// preventsFence excludes the warning about fence: lifetime, which is a setting and not a failure.
-func preventsFence(cause, effect *Finding) bool {
-	return effect.Severity != finding.Warning && sameNode(cause, effect)
-}
-
-func isProbedPath(cause, _ *Finding) bool { return cause.To != "" }
-
-// breaksNode reports whether the cause is a failure of the effect's node. An effect that is an outage
-// stays visible, because it names the VIPs that are down.
-func breaksNode(cause, effect *Finding) bool {
-	return cause.Severity >= finding.Broken && effect.Severity < finding.Outage && sameNode(cause, effect)
-}
-
-// breaksPath is like breaksNode for a failed path to or from the effect's node. If the effect is about
-// a path too, both must be between the same nodes.
-func breaksPath(cause, effect *Finding) bool {
-	isEnd := func(node string) bool { return node == cause.Node || node == cause.To }
-	isOnPath := isEnd(effect.Node) && (effect.To == "" || isEnd(effect.To))
-	return cause.To != "" && effect.Severity < finding.Outage && isOnPath
-}
-
-// isOnlyStandby reports whether the cause is about the one node that could otherwise take over. The
-// note that a VRRP router outside the cluster will do so stays visible.
-func isOnlyStandby(cause, effect *Finding) bool {
-	return effect.Severity > finding.Note && cause.To == "" && slices.Equal(effect.peers, []string{cause.Node})
-}
-
 // clientFacing are the codes of the warnings during which clients may not be served although the
 // VIPs are up.
 var clientFacing = codes{codeOwnerFailing, codeOwnerLowered, codeOf(finding.HookFailed)}
@@ -137,42 +146,6 @@ func (f *Finding) urgency() int {
 	return 2 * int(f.Severity)
 }
 
-// linkCauses sets CausedBy in the findings. shown maps a severity to the one that the reader sees.
-// A finding never explains a more severe one, so the root causes always justify the verdict. A cause
-// hides its effects, and so takes over their remedy.
-func linkCauses(all []Finding, shown func(finding.Severity) finding.Severity) {
-	byCode := map[nodestatus.Code][]*Finding{}
-	for i := range all {
-		if f := &all[i]; f.Severity > finding.OK {
-			byCode[f.Code] = append(byCode[f.Code], f)
-		}
-	}
-	withCodes := func(wanted codes) (found []*Finding) {
-		for _, code := range wanted {
-			found = append(found, byCode[code]...)
-		}
-		return found
-	}
-	for _, e := range explanations {
-		causes := withCodes(e.causes)
-		for _, effect := range withCodes(e.effects) {
-			for _, cause := range causes {
-				explains := shown(cause.Severity) >= shown(effect.Severity) && e.related(cause, effect)
-				if explains && !slices.Contains(effect.CausedBy, cause.Code) {
-					effect.CausedBy = append(effect.CausedBy, cause.Code)
-					effect.Advice = cause.Advice // its own advice assumes that the cause is unknown
-					cause.remedy = cmp.Or(cause.remedy, effect.remedy)
-				}
-			}
-		}
-	}
-	for i := range all {
-		if f := &all[i]; f.remedy != "" {
-			f.Advice = f.remedy + humanize.Prefixed(". Then ", cmp.Or(f.Advice, catalog[f.ID].advice))
-		}
-	}
-}
-
 // sortFindings sorts by verdict, then root causes before their effects, then by urgency.
 func sortFindings(all []Finding) {
 	slices.SortStableFunc(all, func(a, b Finding) int {
@@ -184,8 +157,8 @@ func sortFindings(all []Finding) {
 	})
 }
 
-// RootCauses returns the findings that no other finding explains. Text for humans shows only these,
-// whereas JSON and metrics have every finding.
+// RootCauses returns the findings that no other finding explains. Text for humans shows only these and
+// their consequences, whereas JSON and metrics have every finding.
 func RootCauses(all []Finding) []Finding {
 	return slices.DeleteFunc(slices.Clone(all), func(f Finding) bool { return len(f.CausedBy) > 0 })
 }

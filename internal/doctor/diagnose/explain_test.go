@@ -54,6 +54,14 @@ var incidents = map[string]struct {
 		"other-key", "no-quorum<other-key", "vip-unknown@n1<no-quorum", "vip-unknown@n1<no-quorum",
 		"node-silent@n2", "node-silent@n3<other-key",
 	}},
+	"the cables of the node address and of another LAN are pulled": {func(s *nodestatus.Status) {
+		s.NodeInterface = &nodestatus.InterfaceStatus{Name: "eth0", Up: true}
+		for i, link := range []string{"eth0.10", "eth2"} {
+			s.VIPs[i].Problem = link + " has no carrier"
+			s.VIPs[i].ProblemCode = "no-carrier"
+			s.VIPs[i].DownInterface = link
+		}
+	}, []string{"node-interface-down@n1", "no-carrier@n1", "no-carrier@n1<node-interface-down"}},
 	"an owner is down": {func(s *nodestatus.Status) {
 		s.Members[1].Alive = false
 		s.VIPs[1].Open = false
@@ -189,6 +197,79 @@ func TestProbeCauses(t *testing.T) {
 		if got := len(all[1].CausedBy) > 0; got != tc.want {
 			t.Errorf("%s %v (severity %d) explains %s %v (severity %d): %t, want %t", tc.cause.Code, tc.cause.Subject,
 				tc.cause.Severity, tc.effect.Code, tc.effect.Subject, tc.effect.Severity, got, tc.want)
+		}
+	}
+}
+
+// failCheck makes a health check fail on the reporting node for the groups of a healthyStatus, which n2 owns.
+func failCheck(s *nodestatus.Status, reasons ...string) {
+	for i, reason := range reasons {
+		v := &s.VIPs[i]
+		v.Owner = "n2"
+		v.SetFailures([]nodestatus.Failure{{Text: reason, Output: "secret"}}, nil)
+		v.Failing = true
+		v.FailingCode = codeCheckFailed
+		v.Problem = reason
+		v.ProblemCode = nodestatus.CodeFailing
+	}
+}
+
+func TestOneFaultInSeveralGroups(t *testing.T) {
+	for second, want := range map[string][]string{
+		"check proxy: refused": {"check@n1", "check@n1<check"},
+		"check sql: refused":   {"check@n1", "check@n1"},
+	} {
+		s := healthyStatus()
+		failCheck(&s, "check proxy: refused", second)
+		if got := describeFindings(Findings(s)); !slices.Equal(got, want) {
+			t.Errorf("with %q in the second group, Findings() = %q, want %q", second, got, want)
+		}
+	}
+}
+
+// TestDetailsCompleteAFinding checks that a peer's note is no finding by itself, and has no output of a program.
+func TestDetailsCompleteAFinding(t *testing.T) {
+	sender := healthyStatus()
+	failCheck(&sender, "check proxy: refused")
+	s := healthyStatus()
+	s.Node = "n2"
+	s.Members[0].Findings = FindingsToReport(sender)
+	if got := Findings(s); len(got) > 0 {
+		t.Errorf("with only the note, Findings() = %+v, want none", got)
+	}
+	s.Members[0].Ineligible = map[string][]string{"check-failed": {"web"}}
+	const want = "node n1 is ineligible to take over web: check-failed (check proxy: refused)"
+	if got := Findings(s); len(got) != 1 || got[0].Message != want {
+		t.Errorf("Findings() = %+v, want one with the message %q", got, want)
+	}
+}
+
+func TestDoctorDefersToForecast(t *testing.T) {
+	for _, tc := range []struct {
+		name      string
+		result    nodestatus.Result
+		id        finding.ID
+		node      string
+		isInput   bool
+		want      finding.Severity
+		uncertain bool
+	}{
+		{"a spare node", nodestatus.ResultHealthy, finding.Device, "n3", false, finding.Warning, false},
+		{"the successor", nodestatus.ResultHealthy, finding.Device, "n2", false, finding.Broken, false},
+		{"a slow voter", nodestatus.ResultHealthy, finding.Disk, "n3", false, finding.Broken, false},
+		{"a harmless known fault", nodestatus.ResultHealthy, finding.Disk, "n1", true, finding.Warning, false},
+		{"a fatal known fault", nodestatus.ResultDown, finding.Device, "n3", true, finding.Broken, false},
+		{"a known fault in doubt", nodestatus.ResultUnknown, finding.Disk, "n2", true, finding.Broken, true},
+		{"another fault in doubt", nodestatus.ResultUnknown, finding.MTU, "n2", false, finding.Broken, false},
+	} {
+		forecast := &nodestatus.Forecast{IfFails: nodestatus.Outcome{Result: tc.result, Successors: []string{"n2"}}}
+		st := nodestatus.Status{VIPs: []nodestatus.VIPStatus{{Owner: "n1", Open: true, Forecast: forecast}}}
+		f := newFinding(tc.id, finding.Broken, "", "").about(tc.node)
+		f.isForecastInput = tc.isInput
+		e := evaluator{findings: []Finding{f}}
+		uncertain := e.deferToForecast(st, nil)
+		if got := e.findings[0].Severity; got != tc.want || uncertain != tc.uncertain {
+			t.Errorf("%s: the severity is %s and uncertain is %t, want %s and %t", tc.name, got, uncertain, tc.want, tc.uncertain)
 		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 
+	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/nodestatus"
 )
@@ -23,12 +24,28 @@ type Finding struct {
 	Groups []string
 	// CausedBy lists the codes of the findings that explain this one.
 	CausedBy []nodestatus.Code
-	Message  string
-	Advice   string
-	Page     string // the relevant page of the manual
+	// Consequences summarizes the findings that this one explains. Only a root cause has any.
+	Consequences []string
+	Message      string
+	Advice       string
+	Page         string // the relevant page of the manual
 
 	// peers names the nodes of a finding that is about several.
 	peers []string
+	// paths lists the failed paths of a finding whose subject is not a single path.
+	paths []nodePair
+	// culprit is the node that is at fault, if that is not the subject.
+	culprit string
+	// lostGroups lists the groups that the node cannot take over, for a finding without Groups.
+	lostGroups []string
+	// failing is the kind of failure behind the findings "check" and "unfit".
+	failing nodestatus.Code
+	// downInterface is the interface that makes the node ineligible, if that is known.
+	downInterface string
+	// summary replaces Message below the finding's cause; it may be empty.
+	summary string
+	// isForecastInput marks a finding of the doctor whose condition the forecast has taken into account.
+	isForecastInput bool
 	// formerID is the id under which an earlier release of doctor reported the same condition. The
 	// doctor's JSON lists the finding under both ids, so that scripts for either release work.
 	formerID finding.ID
@@ -61,12 +78,21 @@ const (
 
 	codeStandbyLowered nodestatus.Code = "standby-lowered" // check: a weighted one fails on a standby
 
+	codeNodeInterfaceDown nodestatus.Code = "node-interface-down" // device
+	codeOtherWitness      nodestatus.Code = "other-witness"       // witness
+
 	codeDaemonStopping nodestatus.Code = "daemon-stopping" // daemon
 
 	codePeerWithoutSecondAddress nodestatus.Code = "peer-without-second-address" // single-path
 
 	codeVotersMissing    nodestatus.Code = "voters-missing"    // voters
 	codeSuccessorMissing nodestatus.Code = "successor-missing" // voters
+)
+
+// The codes of two reasons for which a node is a poor choice.
+var (
+	codeLacksLAN    = nodestatus.IneligibleCode(election.UnfitNoLAN)
+	codeCheckFailed = nodestatus.IneligibleCode(election.UnfitCheckFailed)
 )
 
 // codeOf returns the code of a finding that has no more exact one than its ID.

@@ -2,6 +2,7 @@ package diagnose
 
 import (
 	"cmp"
+	"fmt"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -21,6 +22,15 @@ func firewallAdvice(addresses ...string) string {
 	return "check that the firewall allows TCP and UDP on " + describePorts(addresses)
 }
 
+// firewallTools says where to look for a rule that blocks a port.
+const firewallTools = "(`nft list ruleset`, security groups)"
+
+// openPortAdvice returns the advice for a member that the given protocols do not reach.
+func openPortAdvice(protocols string, m nodestatus.MemberStatus) string {
+	return fmt.Sprintf("allow %s on %s in the firewall of %s and in any firewall in front of it %s",
+		protocols, describePorts([]string{m.Address}), m.Name, firewallTools)
+}
+
 // udpBlockedMessage describes the evidence that UDP is blocked between this node and the peers.
 func udpBlockedMessage(s nodestatus.Status, peers ...nodestatus.MemberStatus) string {
 	names := slicesx.Map(peers, func(m nodestatus.MemberStatus) string { return m.Name })
@@ -31,16 +41,21 @@ func udpBlockedMessage(s nodestatus.Status, peers ...nodestatus.MemberStatus) st
 // spares none, is probably on this host.
 func udpBlockedAdvice(s nodestatus.Status, peers ...nodestatus.MemberStatus) string {
 	where := "on both hosts"
-	reachesPeer := slices.ContainsFunc(s.Members, func(m nodestatus.MemberStatus) bool { return m.Alive && m.Name != s.Node })
+	protocols := "UDP"
 	switch {
-	case len(peers) > 1 && !reachesPeer:
+	case isAlone(s):
 		where = "first of all on " + s.Node
+		protocols = "TCP and UDP" // this node cannot test incoming connections
 	case len(peers) > 1:
 		where = "on these hosts"
 	}
 	addresses := slicesx.Map(peers, func(m nodestatus.MemberStatus) string { return m.Address })
-	return "allow UDP on " + describePorts(addresses) + " in both directions, " + where +
-		" (`nft list ruleset`, security groups); `quorate doctor` tests each direction"
+	return "allow " + protocols + " on " + describePorts(addresses) + " in both directions, " + where + " " + firewallTools
+}
+
+// isAlone reports whether the cluster has several other members, and this node receives from none.
+func isAlone(s nodestatus.Status) bool {
+	return len(s.Members) > 2 && len(unreachableMembers(s)) == len(s.Members)-1
 }
 
 // describePorts names the ports of the given node addresses.

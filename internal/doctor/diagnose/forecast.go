@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
@@ -34,6 +33,7 @@ func noStandbyFinding(s nodestatus.Status, v *nodestatus.VIPStatus) Finding {
 		message = fmt.Sprintf("no standby: no other node can take over from %s: %s", v.Owner, describeNoStandby(v))
 	}
 	f := newFinding(finding.Standby, finding.Broken, message, explainAdvice(v))
+	f.summary = "no standby: no other node can take over " + v.Name + " from " + v.Owner
 	if v.Forecast != nil && v.Forecast.IfFails.Code == nodestatus.CodeAddressTaken {
 		f.Advice = "do not drain or stop " + v.Owner + " until that address is removed from the group or from the other " +
 			"host; the finding duplicate-address names it"
@@ -41,7 +41,7 @@ func noStandbyFinding(s nodestatus.Status, v *nodestatus.VIPStatus) Finding {
 	}
 	for _, m := range s.Members {
 		switch {
-		case m.Name == v.Owner || m.Role == fsm.Witness.String():
+		case m.Name == v.Owner || isWitness(m):
 		case m.Drained:
 			f.peers = nil // no other finding tells the operator to undrain the node
 			return f
@@ -121,9 +121,13 @@ func forecastWaitReason(s nodestatus.Status) string {
 		return outage
 	}
 	for i := range s.VIPs {
-		// The next owner would bring up no VIP until it has probed the added ones.
-		if v := &s.VIPs[i]; v.Forecast != nil && v.Forecast.IfStopped.Code == nodestatus.CodeAddingVIPs && isUnintended(v) {
+		switch v := &s.VIPs[i]; {
+		case v.Forecast == nil || !isUnintended(v):
+		case v.Forecast.IfStopped.Code == nodestatus.CodeAddingVIPs, v.Forecast.IfStopped.Code == nodestatus.CodeStartHook:
+			// The next owner would bring up no VIP until it has probed the added ones, or may be unable to.
 			return v.Name + ": " + v.Forecast.IfStopped.Reason
+		case v.IsServed() && !v.OwnerFailing && v.Forecast.IfStopped.Code == codeCheckFailed:
+			return fmt.Sprintf("stopping %s would move %s to an unhealthy node: %s", v.Owner, v.Name, v.Forecast.IfStopped.Reason)
 		}
 	}
 	return ""
@@ -172,6 +176,7 @@ func unhealthySuccessorFinding(st nodestatus.Status, groups []string, reason str
 		"no healthy node can take over "+humanize.JoinTruncated(groups)+": "+reason,
 		"run `quorate explain "+groups[0]+"`, and `quorate status` on the standby nodes")
 	f.Groups = groups
+	f.peers = findGroup(st, groups[0]).Forecast.IfFails.Successors
 	if len(Findings(st)) == 0 {
 		f.Severity = finding.Warning
 		f.Advice = "check again in five seconds; this is normal just after a start or a configuration change"

@@ -1,6 +1,7 @@
 package diagnose
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -68,13 +69,25 @@ func groupFindings(s nodestatus.Status, v nodestatus.VIPStatus) []Finding {
 	}
 	out = slices.Concat(out, conflictFindings(s, &v), hookFindings(s, v), reachabilityFindings(&v))
 	if v.Problem != "" && !covered {
-		out = append(out, problem)
+		out = append(out, withRepair(problem, &v))
 	}
 	out = append(out, healthCheckFindings(s, &v, problem.Severity, problem.Advice)...)
 	if lacksStandby(s, v) {
 		out = append(out, noStandbyFinding(s, &v))
 	}
 	return append(out, loweredStandbyFindings(s, &v)...)
+}
+
+// withRepair names the node and the repair in the finding for a group's problem, if that is a fault of the node.
+func withRepair(problem Finding, v *nodestatus.VIPStatus) Finding {
+	if isFaultCode(problem.Code) {
+		problem.failing = problem.Code
+		problem.downInterface = v.DownInterface
+		problem.Message = problem.Node + " is ineligible: " + problem.Message
+		problem.Advice = cmp.Or(repairAdvice(problem.Code, problem.Node, v.Announce != ""), problem.Advice)
+		problem.summary = problem.Node + " cannot hold " + v.Name
+	}
+	return problem
 }
 
 // addressTakenFinding reports that another host uses a VIP, which keeps this node from holding it.
@@ -99,6 +112,7 @@ func unknownStateFinding(s nodestatus.Status) Finding {
 	}
 	message := s.Node + " cannot tell whether the VIP is up: " + reason
 	f := newFinding(finding.Group, severity, message, "run `quorate status` on the other nodes")
+	f.summary = s.Node + " cannot tell whether another node holds the VIPs"
 	return f.withCode(codeVIPUnknown).about(s.Node)
 }
 
@@ -158,7 +172,7 @@ func reachabilityFindings(v *nodestatus.VIPStatus) (out findingList) {
 }
 
 // healthCheckFindings reports the health checks that fail on the owner and on this node. A failure
-// on this node has the given severity and advice.
+// on this node has the given severity, and the given advice unless its repair is known.
 func healthCheckFindings(
 	s nodestatus.Status, v *nodestatus.VIPStatus, severity finding.Severity, advice string,
 ) (out findingList) {
@@ -168,7 +182,9 @@ func healthCheckFindings(
 	}
 	if v.Failing && !isStarting(s) && !(isOwner && v.OwnerFailing) {
 		message := fmt.Sprintf("failing on %s: %s", s.Node, strings.Join(v.FailingReasons, "; "))
-		out = append(out, newFinding(finding.Check, severity, message, advice).about(s.Node).formerly(finding.Group))
+		f := newFinding(finding.Check, severity, message, cmp.Or(repairAdvice(v.FailingCode, s.Node, v.Announce != ""), advice))
+		f.failing = v.FailingCode
+		out = append(out, f.about(s.Node).formerly(finding.Group))
 	}
 	if len(v.FailingWeighted) > 0 && isOwner {
 		message := fmt.Sprintf("failing on %s, which keeps the group because no other node has a higher effective "+

@@ -5,6 +5,7 @@ import (
 
 	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/util/humanize"
 )
 
 // maxUnmergedFindings is the number of groups with the same kind of finding that are still listed
@@ -69,6 +70,7 @@ func allGroupFindings(s nodestatus.Status, total int, key func(Finding) mergeKey
 			f.Groups = groupsByKind[k]
 			groupsByKind[k] = nil
 			f.Message = fmt.Sprintf("%d of %d groups, such as %s: %s", n, total, group, f.Message)
+			f.summary = humanize.Prefixed(fmt.Sprintf("%d of %d groups, for example: ", n, total), f.summary)
 			if f.Code == CodeNeverOwned {
 				f.Advice = batchedAssignmentAdvice
 			}

@@ -1,10 +1,12 @@
 package diagnose
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
 
+	"github.com/quorate/quorate/internal/eligibility"
 	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
@@ -15,29 +17,65 @@ import (
 func hostFindings(s nodestatus.Status) (out findingList) {
 	for _, m := range s.Members {
 		switch {
+		case isMakingContact(m):
+			out.addAbout(m.Name, finding.NotReady, finding.Warning, "check again in a few seconds, and stop no node meanwhile",
+				"node %s is not in contact with all voters yet", m.Name)
 		case m.Name == s.Node && m.Alive:
 		case !m.Alive && !isStarting(s):
 			out = append(out, escalateIfOutage(s, m, unreachableFinding(s, m)))
 		case m.Alive && m.UnableReason != "":
-			message := "node " + m.Name + " is reachable but not operational: " + m.UnableReason
-			advice := "run `quorate status` on " + m.Name +
-				" for details, and do not stop another node until this is resolved"
-			f := newFinding(finding.NodeUnable, finding.Warning, message, advice).about(m.Name)
-			out = append(out, escalateIfOutage(s, m, f))
+			out = append(out, escalateIfOutage(s, m, unableFinding(s, m)))
 		case m.Alive && m.Voter && !m.Ready && !m.VotePending:
 			out.addAbout(m.Name, finding.NotReady, finding.Warning, dontStopAdvice,
 				"node %s does not confirm leases yet", m.Name)
 		case m.Alive:
 			for _, reason := range slices.Sorted(maps.Keys(m.Ineligible)) {
-				message := fmt.Sprintf("node %s is ineligible to take over %s: %s",
-					m.Name, humanize.JoinTruncated(m.Ineligible[reason]), reason)
-				f := newFinding(finding.Unfit, finding.Warning, message,
-					"run `quorate status` on "+m.Name+" for details")
-				out = append(out, f.withCode(unfitCode(reason)).about(m.Name))
+				out = append(out, unfitFinding(s, m, reason))
 			}
 		}
 	}
 	return out
+}
+
+// unableFinding reports a reachable member that cannot vote.
+func unableFinding(s nodestatus.Status, m nodestatus.MemberStatus) Finding {
+	f := newFinding(finding.NodeUnable, finding.Warning,
+		"node "+m.Name+" is reachable but not operational: "+m.UnableReason,
+		"run `quorate status` on "+m.Name+" for details, and do not stop another node until this is resolved")
+	if m.Voter {
+		f.Severity = voterLossSeverity(s)
+	}
+	details, hasDetails := findDetails(m, f.Code)
+	switch {
+	case m.UnableCode == nodestatus.CodeNoMajority:
+		f.culprit = m.Name
+		if slices.Contains(m.CutVoters, s.Node) {
+			f.Message, f.Advice = blockedPortTexts(s, m)
+		}
+	case hasDetails:
+		f.Message = "node " + m.Name + " cannot write to its disk: " + details.Message
+		f.Advice = fmt.Sprintf(diskAdvice, m.Name)
+	}
+	return f.about(m.Name)
+}
+
+// unfitFinding reports that a peer is ineligible for some groups for the given reason.
+func unfitFinding(s nodestatus.Status, m nodestatus.MemberStatus, reason string) Finding {
+	groups := m.Ineligible[reason]
+	list := humanize.JoinTruncated(groups)
+	details, _ := findDetails(m, unfitCode(reason))
+	failing := cmp.Or(details.FailingCode, nodestatus.Code(reason))
+	message := fmt.Sprintf("node %s is ineligible to take over %s: %s", m.Name, list, reason)
+	advice := repairAdvice(failing, m.Name, findGroup(s, groups[0]).Announce != "")
+	f := newFinding(finding.Unfit, finding.Warning, message+humanize.Parenthesize(details.Message),
+		cmp.Or(advice, "run `quorate status` on "+m.Name+" for details"))
+	f.failing = failing
+	f.downInterface = details.Interface
+	f.lostGroups = groups
+	if eligibility.Named(reason).Effect == eligibility.Excluded {
+		f.summary = m.Name + " cannot hold " + list
+	}
+	return f.withCode(unfitCode(reason)).about(m.Name)
 }
 
 // escalateIfOutage raises a finding about m to at least Outage if m owns groups that are down. The

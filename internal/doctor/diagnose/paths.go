@@ -3,11 +3,11 @@ package diagnose
 import (
 	"fmt"
 
-	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/paths/pathstate"
 	"github.com/quorate/quorate/internal/util/humanize"
+	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 // pathFaults describes the states in which a path cannot be relied on.
@@ -27,12 +27,13 @@ func pathFindings(s nodestatus.Status) (out findingList) {
 		return nil
 	}
 	var without, faults []string
+	var failed []nodePair
 	affected := map[nodestatus.PathStatus][]string{} // the keys have no address
 	for _, m := range s.Members {
 		if !m.Alive || m.Instance == s.Instance {
 			continue
 		}
-		if len(m.Paths) == 0 && m.Role != fsm.Witness.String() {
+		if len(m.Paths) == 0 && !isWitness(m) {
 			without = append(without, m.Name)
 		}
 		for _, p := range m.Paths {
@@ -44,12 +45,14 @@ func pathFindings(s nodestatus.Status) (out findingList) {
 		for _, fault := range pathFaults {
 			if names := affected[nodestatus.PathStatus{Network: path.String(), State: fault.state}]; len(names) > 0 {
 				faults = append(faults, fmt.Sprintf("the %s network to %s %s", path, humanize.JoinTruncated(names), fault.text))
+				failed = append(failed, slicesx.Map(names, func(to string) nodePair { return nodePair{s.Node, to} })...)
 			}
 		}
 	}
 	if len(faults) > 0 {
 		out.add(finding.SinglePath, finding.Warning, catalog[finding.SinglePath].advice,
 			"only one path works: %s", humanize.Join(faults))
+		out[0].paths = failed
 	}
 	if len(without) > 0 {
 		f := newFinding(finding.SinglePath, finding.Warning,

@@ -59,7 +59,7 @@ func (e hostEvaluator) checkHost() {
 	for _, p := range probedProblems(e.Facts) {
 		// Skip the coordinating node, whose problems are already reported from its status.
 		if e.in.Status == nil || e.Name != e.in.Node {
-			e.findings = append(e.findings, problemFinding(e.Name, p))
+			e.findings = append(e.findings, problemFinding(e.Name, e.witness, p))
 		}
 	}
 	if len(h.MissingCaps) > 0 {
@@ -187,7 +187,9 @@ func (e hostEvaluator) checkWitness() {
 	}
 	e.countCheck(finding.Witness)
 	if w.Problem != "" {
-		e.addHostFinding(finding.Broken, finding.Witness, "%s", w.Problem)
+		f := newFinding(finding.Witness, finding.Broken, w.Problem, "").about(e.Name)
+		f.paths = []nodePair{{e.Name, e.witness}}
+		e.findings = append(e.findings, f)
 	} else if e.LeaseMS > 0 && e.LeaseMS < w.RoundTripMS/2*doctor.MinOneWayTripsPerLease {
 		e.addHostFinding(finding.Warning, finding.Witness,
 			"the round-trip time to the witness is %s and the lease is %s: the lease should be at least %s",

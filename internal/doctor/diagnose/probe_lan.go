@@ -72,10 +72,21 @@ func (e hostEvaluator) reportClaim(c doctor.Claim) {
 		e.addHostFinding(finding.Warning, finding.DuplicateAddress,
 			"%s is using %s: this is either %s, which did not reply to the probe, or a host outside the cluster",
 			c.MAC, c.Address, a.Name)
+		if e.in.Status != nil && serves(*e.in.Status, a.Name, c.Address) {
+			e.findings[len(e.findings)-1].peers = []string{a.Name}
+		}
 		return
 	}
 	e.addHostFinding(finding.Broken, finding.DuplicateAddress,
 		"%s, which is not an interface of this cluster, is using %s", c.MAC, c.Address)
+}
+
+// serves reports whether the named node is known to serve the VIP.
+func serves(s nodestatus.Status, node, vip string) bool {
+	isVIP := func(prefix string) bool { return strings.HasPrefix(prefix, vip+"/") }
+	return slices.ContainsFunc(s.VIPs, func(v nodestatus.VIPStatus) bool {
+		return v.Owner == node && v.IsServed() && slices.ContainsFunc(v.Addresses, isVIP)
+	})
 }
 
 // isVirtualMAC reports whether mac is a VRRP virtual router MAC address (RFC 9568, section 7.3). A

@@ -37,6 +37,27 @@ func (e hostEvaluator) checkPreflight() {
 	}
 }
 
+// mergeHookPrograms relates the node's findings about hook programs to the one from the status, which knows
+// their effect on the forecast. It adds that finding if there is no other.
+func (e hostEvaluator) mergeHookPrograms() {
+	fromStatus, found := e.hookPrograms[e.Name]
+	if !found {
+		return
+	}
+	isListed := false
+	for i := range e.findings {
+		if f := &e.findings[i]; f.Code == fromStatus.Code && f.Node == e.Name && f.Severity > finding.Note {
+			f.lostGroups = fromStatus.lostGroups
+			f.isForecastInput = true
+			isListed = true
+		}
+	}
+	if !isListed {
+		e.findings = append(e.findings, fromStatus)
+		e.refuted[finding.Config] = true
+	}
+}
+
 func (e *evaluator) addPreflightFinding(node string, found doctor.Finding) {
 	if f, ok := decodePreflight(node, found); ok {
 		e.findings = append(e.findings, f)

@@ -2,6 +2,7 @@ package diagnose
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 
 	"github.com/quorate/quorate/internal/finding"
@@ -46,9 +47,19 @@ func PrimaryProblems(s nodestatus.Status) []nodestatus.Problem {
 	return slices.DeleteFunc(slices.Clone(s.ProblemDetails), nodestatus.Problem.RepeatsField)
 }
 
-// problemFinding returns the finding for a problem of the named node.
-func problemFinding(node string, p nodestatus.Problem) Finding {
-	f := newFinding(finding.Problem, finding.Warning, p.Message, "").withCode(p.Code).about(node)
+// problemFinding returns the finding for a problem of the named node. witness is the name of the shared
+// witness, or "".
+func problemFinding(node, witness string, p nodestatus.Problem) Finding {
+	f := newFinding(finding.Problem, finding.Warning, p.Message, p.Hint).withCode(p.Code).about(node)
+	switch {
+	case p.To != "":
+		f.paths = []nodePair{{node, p.To}}
+	case p.Code == nodestatus.CodeWitnessNotRegistered:
+		f.culprit = witness
+	case p.Code == nodestatus.CodeDiskFailed:
+		f.Message = node + " " + p.Message
+		f.Advice = fmt.Sprintf(diskAdvice, node)
+	}
 	if p.Group != "" {
 		f.Group = p.Group
 		f.Groups = []string{p.Group}

@@ -3,7 +3,6 @@ package diagnose
 import (
 	"slices"
 
-	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/nodestatus"
 )
 
@@ -53,7 +52,7 @@ func SpareVotes(m nodestatus.MemberStatus, members []nodestatus.MemberStatus) in
 func FaultTolerance(members []nodestatus.MemberStatus) int {
 	var margins []int // the spare votes of each node that could become leader
 	for _, m := range members {
-		if IsWorkingVoter(m) && !m.Lagging && m.Role != fsm.Witness.String() {
+		if IsWorkingVoter(m) && !m.Lagging && !isWitness(m) {
 			margins = append(margins, SpareVotes(m, members))
 		}
 	}

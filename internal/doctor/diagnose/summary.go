@@ -16,6 +16,8 @@ type Summary struct {
 	Message, Advice, Basis string
 	// Headline is Message with the id of the finding, for terminals.
 	Headline string
+	// SteadyBasis is Basis without the remaining lease, which looks like a countdown on a live page.
+	SteadyBasis string
 }
 
 // Summarize returns the Summary of a status and its findings, which must be in the order that
@@ -39,15 +41,19 @@ func Summarize(s nodestatus.Status, all []Finding) Summary {
 		out.Message = "all VIPs are up"
 	}
 	out.Headline = cmp.Or(out.Headline, out.Message)
-	switch {
-	case s.Election == nodestatus.ElectionVRRP:
-		out.Basis = s.Node + ", a standalone VRRP router: " + NoSingleOwner
-	case s.Cluster == "":
-		out.Basis = fmt.Sprintf("no cluster, seen from %s: %s", s.Node, describeBasis(s))
-	default:
-		out.Basis = fmt.Sprintf("cluster %s, seen from %s: %s", s.Cluster, s.Node, describeBasis(s))
-	}
+	out.Basis = describeView(s, describeRemainingLease(s))
+	out.SteadyBasis = describeView(s, "")
 	return out
+}
+
+// describeView says from where the cluster is seen, and on what basis. leaseDetail follows the lease.
+func describeView(s nodestatus.Status, leaseDetail string) string {
+	if s.Election == nodestatus.ElectionVRRP {
+		return s.Node + ", a standalone VRRP router: " + NoSingleOwner
+	}
+	cluster := cmp.Or(humanize.Prefixed("cluster ", s.Cluster), "no cluster")
+	basis := describeBasis(s) + leaseDetail + humanize.Prefixed("; leader ", s.Leader)
+	return fmt.Sprintf("%s, seen from %s: %s", cluster, s.Node, basis)
 }
 
 // WithID returns the message of a finding followed by the id under which docs/findings.md lists it.
@@ -79,10 +85,14 @@ func describeBasis(s nodestatus.Status) string {
 			"(declare this with speaks_for: [%[1]s])",
 			humanize.Join(s.RealServerFor))
 	}
+	return out
+}
+
+func describeRemainingLease(s nodestatus.Status) string {
 	if left, ok := minLeaseRemaining(s); ok {
-		out += fmt.Sprintf(", at least %s remaining", humanize.ShortDuration(left))
+		return fmt.Sprintf(", at least %s remaining", humanize.ShortDuration(left))
 	}
-	return out + humanize.Prefixed("; leader ", s.Leader)
+	return ""
 }
 
 // minLeaseRemaining returns the shortest remaining time among the leases that this node holds, in

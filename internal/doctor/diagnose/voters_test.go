@@ -75,17 +75,17 @@ func TestUnableVoter(t *testing.T) {
 	}
 	blocked := voters(3, "1>2", "2>1")
 	blocked[1].UnableReason = s.Members[1].UnableReason
-	if got := tcpBlockedPairs(blocked); len(got) > 0 {
-		t.Errorf("tcpBlockedPairs() = %q, want none for a node that is not operational", got)
+	if got := tcpBlockedPaths(blocked); len(got) > 0 {
+		t.Errorf("tcpBlockedPaths() = %q, want none for a node that is not operational", got)
 	}
 	restarted := voters(3)
 	restarted[2].Ready = false
 	if got := FaultTolerance(restarted); got != 0 {
 		t.Errorf("FaultTolerance(three voters, one not confirming leases yet) = %d, want 0", got)
 	}
-	if f := hostFindings(s); len(f) != 1 || f[0].Severity != finding.Warning ||
+	if f := hostFindings(s); len(f) != 1 || f[0].Severity != finding.Broken ||
 		!strings.Contains(f[0].Message, "node 2 is reachable but not operational: it receives no packets") {
-		t.Errorf("hostFindings() = %+v, want one warning that node 2 is reachable but not operational, with the reason",
+		t.Errorf("hostFindings() = %+v, want one broken finding that node 2 is reachable but not operational, with the reason",
 			f)
 	}
 }

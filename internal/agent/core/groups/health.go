@@ -40,6 +40,7 @@ type healthSummary struct {
 	// program's output. They correspond to failing and weightedFailing.
 	failingNames, weightedNames []string
 	priorityAdjustment          int
+	downInterfaces              int // how many of the faults are tracked interfaces
 }
 
 // status evaluates the group's health checks and tracked interfaces. The result is empty on a
@@ -83,6 +84,9 @@ func (h *groupHealth) status() (out healthSummary) {
 			up = h.mayInherit()
 		}
 		out.add(t.Weight, up, "interface "+t.Interface, "it is missing or down", "")
+		if !up && t.Weight == 0 {
+			out.downInterfaces++
+		}
 	}
 	out.priorityAdjustment = min(max(out.priorityAdjustment, -election.MaxAdjust), election.MaxAdjust)
 	return out

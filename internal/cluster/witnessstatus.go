@@ -1,0 +1,106 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"net"
+	"slices"
+
+	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/util/slicesx"
+	"github.com/quorate/quorate/internal/witness"
+)
+
+// describe adds the witness's address and any problems with it to s. While s shows a problem, it
+// also makes this node register more often.
+func (w *witnessClient) describe(s *nodestatus.Status) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.lastIndex > 0 && w.lastIndex > w.raft.Stats().LastIndex && w.raft.Leader().ID.IsZero() {
+		s.AddProblem(nodestatus.CodeLogIncomplete,
+			"this host lacks log entries that the other host and the witness committed "+
+				"while it was down: start quorate on the other host; if that host is permanently lost, run `quorate "+
+				"recover` on this one")
+	}
+	if !w.addr().IsValid() || s.ClusterID == "" {
+		return
+	}
+	s.Witness = w.addr().String()
+	member, isMember := slicesx.Find(s.Members, func(m nodestatus.MemberStatus) bool { return m.Address == s.Witness })
+	cannotConnect := slices.ContainsFunc(s.Members, func(m nodestatus.MemberStatus) bool {
+		return slices.Contains(m.UnreachableVoters, member.Name)
+	})
+	w.isTroubled = isMember && !member.Ready || cannotConnect || w.registerErr != nil || w.info.Problem != ""
+	hasLink := isUnreachableError(w.registerErr) || w.registerErr == nil && !w.info.Instance.IsZero()
+	if hasLink {
+		s.Links = append(s.Links, newLinkStatus(w.addr(), w.registerErr))
+	}
+	if isMember && !member.Alive && (w.registerErr == nil || isUnreachableError(w.registerErr)) {
+		return // the status reports every unreachable member
+	}
+	if p := w.problem(member.Name); p.Code != "" {
+		s.AppendProblems(p)
+	}
+}
+
+// problem returns what the last registration has shown to be wrong, or zero. name is the name of the
+// witness if it is a member. The caller must hold w.mu.
+func (w *witnessClient) problem(name string) (p nodestatus.Problem) {
+	switch {
+	case errors.Is(w.registerErr, witness.ErrWrongKey):
+		p.Code = nodestatus.CodeWitnessNotRegistered
+		p.Message = fmt.Sprintf("the witness at %s does not match the witness token: it has lost its data "+
+			"directory, or was replaced", w.addr())
+		p.Hint = "if its disk is just unmounted, mount it and restart the witness. Otherwise run " +
+			"`quorate witness --token` there, set the result as `witness:` in the configuration file of every " +
+			"node, and restart the nodes one at a time: docs/witness.md#replace-the-witness"
+	case w.registerErr != nil:
+		p.Code = nodestatus.CodeWitnessNotRegistered
+		p.Message = "the configured witness does not serve this cluster: " + w.registerErr.Error()
+		if isUnreachableError(w.registerErr) {
+			p.To = name
+		}
+	case w.info.Problem != "":
+		p.Code = nodestatus.CodeWitnessFailing
+		p.Message = fmt.Sprintf("the witness at %s may be unable to vote in the next failover: %s", w.addr(), w.info.Problem)
+		p.Hint = "free up space on the disk of the witness, or repair that disk"
+	case w.info.Level > 0 && w.info.Level < fsm.Level:
+		p.Code = nodestatus.CodeWitnessOutdated
+		p.Message = fmt.Sprintf("the witness at %s runs version %s, which keeps the cluster from using newer "+
+			"features: upgrade it", w.addr(), w.info.Version)
+	case w.info.Instance.IsZero():
+		p.Code = nodestatus.CodeWitnessNotRegistered
+		p.Message = fmt.Sprintf("the witness at %s has not registered this cluster yet", w.addr())
+	}
+	return p
+}
+
+// measure returns the round-trip time to the witness, or the error in contacting it. It returns nil
+// if no witness is configured or the cluster is not formed yet.
+func (w *witnessClient) measure(ctx context.Context) *doctor.Witness {
+	if !w.addr().IsValid() || w.raft.Cluster().IsZero() {
+		return nil
+	}
+	resp, err := w.register(ctx, w.currentKeys(), nil)
+	if err != nil {
+		return &doctor.Witness{Problem: err.Error()}
+	}
+	return &doctor.Witness{RoundTripMS: election.Millis(resp.RTT)}
+}
+
+// isUnreachableError reports whether err is a network error or timeout, as opposed to a rejection
+// by the witness.
+func isUnreachableError(err error) bool {
+	return errors.As(err, new(*net.OpError)) || errors.Is(err, context.DeadlineExceeded)
+}
+
+// checksum identifies the configured witness and its address, so that nodes can compare theirs. It is
+// never zero.
+func (w *witnessClient) checksum() uint32 {
+	return crc32.ChecksumIEEE([]byte(w.addr().String()+w.cfg.Witness.ID())) | 1
+}

@@ -1,0 +1,97 @@
+package diagnose
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/internal/eligibility"
+	"github.com/quorate/quorate/internal/finding"
+	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/util/slicesx"
+)
+
+// Renewals tell every node that a peer is ineligible or cannot vote, but only that peer knows which health
+// check fails, or what is wrong with its disk. The peer sends these details as notes, which complete the
+// findings that the other nodes make themselves. Releases that predate such notes ignore them.
+
+const (
+	diskAdvice = "free up space on the disk that holds data_dir on %s, or repair that disk"
+	// maxDetails limits the different causes that one note names.
+	maxDetails = 3
+)
+
+// detailsToReport returns this node's notes for its peers.
+func detailsToReport(s nodestatus.Status) (notes []nodestatus.ReportedFinding) {
+	if self := findMember(s, s.Node); self.UnableCode == nodestatus.CodeDiskFailed {
+		notes = append(notes, encodeReported(newFinding(finding.NodeUnable, finding.Note, self.UnableReason, "")))
+	}
+	byReason := map[nodestatus.Code][]*nodestatus.VIPStatus{}
+	for i := range s.VIPs {
+		v := &s.VIPs[i]
+		if reason := reportedReason(v); v.Owner != s.Node && reason != "" && isFaultCode(reason) {
+			byReason[reason] = append(byReason[reason], v)
+		}
+	}
+	for _, reason := range slices.Sorted(maps.Keys(byReason)) {
+		notes = append(notes, ineligibilityNote(s.NodeInterface, reason, byReason[reason]))
+	}
+	return notes
+}
+
+// reportedReason returns the reason that this node's renewals give for a group with a problem.
+func reportedReason(v *nodestatus.VIPStatus) nodestatus.Code {
+	switch {
+	case v.ProblemCode != nodestatus.CodeFailing:
+		return v.ProblemCode
+	case v.FailingCode == nodestatus.CodeInterfaceDown:
+		return codeCheckFailed
+	}
+	return v.FailingCode
+}
+
+// ineligibilityNote returns the note for the groups for which this node reports the reason. If their causes
+// differ, the note's fields describe one that the loss of nodeInterface, which may be nil, does not explain.
+func ineligibilityNote(
+	nodeInterface *nodestatus.InterfaceStatus, reason nodestatus.Code, groups []*nodestatus.VIPStatus,
+) nodestatus.ReportedFinding {
+	note := nodestatus.ReportedFinding{ID: finding.Unfit, Code: unfitCode(string(reason)), Grade: finding.Note.String()}
+	var texts []string
+	onlyInterfaces := reason == codeCheckFailed
+	for _, v := range groups {
+		text := strings.TrimPrefix(v.WithoutOutput().Problem, string(reason)+": ")
+		if len(texts) < maxDetails && !slices.Contains(texts, text) {
+			texts = append(texts, text)
+		}
+		onlyInterfaces = onlyInterfaces && v.FailingCode == nodestatus.CodeInterfaceDown
+		if note.Interface == "" || nodeInterface != nil && isOrIsVLANOf(note.Interface, nodeInterface.Name) {
+			note.Interface = v.DownInterface
+		}
+	}
+	if onlyInterfaces {
+		note.FailingCode = nodestatus.CodeInterfaceDown
+	}
+	note.Message = strings.Join(texts, "; ")
+	return note
+}
+
+// isFaultCode reports whether code names a fault that makes a node ineligible.
+func isFaultCode(code nodestatus.Code) bool { return eligibility.Named(string(code)).IsFault() }
+
+// repairAdvice says how to repair a node with a fault of the given kind. It returns "" if the kind does
+// not tell.
+func repairAdvice(kind nodestatus.Code, node string, usesBGP bool) string {
+	switch {
+	case kind == nodestatus.CodeInterfaceDown:
+		return eligibility.Of(election.UnfitNoCarrier).Repair(node)
+	case kind == codeLacksLAN && usesBGP:
+		return "restore the BGP sessions of " + node
+	}
+	return eligibility.Named(string(kind)).Repair(node)
+}
+
+// findDetails returns the note that m has sent for the finding with the given code.
+func findDetails(m nodestatus.MemberStatus, code nodestatus.Code) (nodestatus.ReportedFinding, bool) {
+	return slicesx.Find(m.Findings, func(r nodestatus.ReportedFinding) bool { return r.IsNote() && r.Code == code })
+}

@@ -1,0 +1,68 @@
+package diagnose
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/quorate/quorate/internal/finding"
+	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/util/humanize"
+	"github.com/quorate/quorate/internal/util/slicesx"
+)
+
+// witnessName returns the name of the shared witness in this node's file, or "" if that is no member.
+func witnessName(s nodestatus.Status) string {
+	m, _ := slicesx.Find(s.Members, func(m nodestatus.MemberStatus) bool { return s.Witness != "" && m.Address == s.Witness })
+	return m.Name
+}
+
+// nodesWithOtherWitness returns the running nodes that were started with another `witness` than this one.
+func nodesWithOtherWitness(s nodestatus.Status) (names []string) {
+	for _, m := range s.Members {
+		if m.Alive && m.OtherWitness {
+			names = append(names, m.Name)
+		}
+	}
+	return names
+}
+
+// isChangingWitness reports whether this node has registered with a witness that other nodes do not use yet.
+// Only their restart can give the cluster its fault tolerance back.
+func isChangingWitness(s nodestatus.Status) bool {
+	return linkStateTo(s, s.Witness) == nodestatus.LinkOK && len(nodesWithOtherWitness(s)) > 0
+}
+
+// witnessChangeWaitReason is WaitReason while isChangingWitness is true. It waives only what depends on the
+// vote of the witness.
+func witnessChangeWaitReason(s nodestatus.Status) string {
+	hosts := slices.DeleteFunc(slices.Clone(s.Members), isWitness)
+	if m, found := slicesx.Find(hosts, func(m nodestatus.MemberStatus) bool { return m.Voter && !m.Alive }); found {
+		return m.Name + " is unreachable"
+	}
+	needsWitness := func(v nodestatus.VIPStatus) bool {
+		return v.Forecast != nil && v.Forecast.IfStopped.Code == nodestatus.CodeQuorumLost
+	}
+	otherGroups := s
+	otherGroups.VIPs = slices.DeleteFunc(slices.Clone(s.VIPs), needsWitness)
+	return cmp.Or(memberWaitReason(s, hosts), hookWaitReason(s), forecastWaitReason(otherGroups))
+}
+
+// otherWitnessFindings reports that the nodes disagree about the witness, as they do while it is replaced. A
+// node that cannot register with its own witness reports that instead, and must not advise others to follow.
+func otherWitnessFindings(s nodestatus.Status) []Finding {
+	others := nodesWithOtherWitness(s)
+	if len(others) == 0 || s.Witness != "" && !isChangingWitness(s) {
+		return nil
+	}
+	f := newFinding(finding.Witness, voterLossSeverity(s),
+		fmt.Sprintf("%s runs with another `witness` than %s", s.Node, humanize.JoinTruncated(others)),
+		"set the current witness token on every node, and restart those that still run with the old one; on a pair, "+
+			"the VIPs are down during that restart")
+	for _, m := range s.Members {
+		if isWitness(m) {
+			f.peers = append(f.peers, m.Name)
+		}
+	}
+	return []Finding{f.withCode(codeOtherWitness)}
+}
