@@ -33,6 +33,11 @@ var testPackages = []packageSpec{
 		purpose: "the end-to-end harness: hosts in network namespaces, faults and an external probe",
 	},
 	{
+		path:    "tests/e2e/incidents",
+		layer:   layerTests,
+		purpose: "what status and doctor say during single faults and routine operations",
+	},
+	{
 		path:    "tests/e2e/oracle",
 		layer:   layerTests,
 		purpose: "the comparison of imported pairs with the keepalived pairs that they replace",

@@ -24,9 +24,10 @@ const diskSize = 32 << 20
 // NewDisk creates a disk and mounts it at path. The last element of path must start with the lab's
 // ID, so that [CleanUpStale] recognises it. Closing the lab unmounts the disk. The error wraps
 // [ErrNoDisks] if the machine lacks a prerequisite.
-func (l *Lab) NewDisk(path string) (*Disk, error) { return l.newDisk(path, diskSize) }
+func (l *Lab) NewDisk(path string) (*Disk, error) { return l.NewDiskOfSize(path, diskSize) }
 
-func (l *Lab) newDisk(path string, size int64) (*Disk, error) {
+// NewDiskOfSize is like NewDisk for a disk of the given size in bytes.
+func (l *Lab) NewDiskOfSize(path string, size int64) (*Disk, error) {
 	if _, err := exec.LookPath("mkfs.ext4"); err != nil {
 		return nil, fmt.Errorf("%w: mkfs.ext4 is not installed (apt-get install e2fsprogs)", ErrNoDisks)
 	}

@@ -32,7 +32,7 @@ func (l *Lab) NewSlowDisk() (*SlowDisk, error) {
 	if err := os.Mkdir(d.dir, 0o755); err != nil {
 		return nil, err
 	}
-	disk, err := l.newDisk(d.dir, slowDiskSize)
+	disk, err := l.NewDiskOfSize(d.dir, slowDiskSize)
 	if err != nil {
 		return nil, err
 	}

@@ -198,21 +198,7 @@ func (s *server) quorate(args ...string) {
 
 func (s *server) startService() {
 	s.t.Helper()
-	must.Do(s.t, s.Do(func() (err error) {
-		s.service, err = net.Listen("tcp4", ":"+servicePort)
-		return err
-	}))
-	go acceptAndClose(s.service)
-}
-
-func acceptAndClose(l net.Listener) {
-	for {
-		conn, err := l.Accept()
-		if err != nil {
-			return
-		}
-		_ = conn.Close()
-	}
+	s.service = must.Get(s.AcceptTCP(":" + servicePort))(s.t)
 }
 
 func (s *server) stopService() {

@@ -28,7 +28,7 @@ const (
 
 var (
 	// realDaemons matches the packages that start daemons in network namespaces.
-	realDaemons = regexp.MustCompile(`^\./tests/e2e/(lab|scenarios|interop|oracle|readme|services|smoke)$`)
+	realDaemons = regexp.MustCompile(`^\./tests/e2e/(lab|scenarios|incidents|interop|oracle|readme|services|smoke)$`)
 	// searches matches the packages that check many seeds or states.
 	searches = regexp.MustCompile(`^\./tests/(sim|sim/crowd|sim/model|sim/mutants|sim/raftmodel)$`)
 	// product matches the packages of the product.
@@ -106,6 +106,7 @@ func longPlan(all []pkg, runs int) []phase {
 	}
 	interop := step{name: "interop", daemons: true, packages: []string{"./tests/e2e/interop"}}
 	oracle := step{name: "oracle", daemons: true, packages: []string{"./tests/e2e/oracle"}}
+	incidents := step{name: "incidents", daemons: true, packages: []string{"./tests/e2e/incidents"}}
 	services := step{name: "services", daemons: true, packages: []string{"./tests/e2e/services", smokePackage}}
 	// This step is never cached, because it installs a package that make has built.
 	readme := step{
@@ -123,7 +124,7 @@ func longPlan(all []pkg, runs int) []phase {
 			inSuite(suiteE2E, prebuildStep),
 		},
 		// Each of these steps runs its own tests in parallel. Two steps at once saturate two CPUs.
-		{inSuite(suiteE2E, lab, scenarios, interop, oracle, services, readme)},
+		{inSuite(suiteE2E, lab, scenarios, interop, oracle, incidents, services, readme)},
 	}
 }
 

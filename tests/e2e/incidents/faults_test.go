@@ -1,0 +1,137 @@
+package incidents
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/quorate/quorate/tests/e2e/lab"
+)
+
+// A fault is something that goes wrong on one host.
+type fault struct {
+	name      string
+	nodesOnly bool        // the fault makes no sense on a shared witness
+	prepare   func(*host) // runs before the cluster starts; may be nil
+	inject    func(*host)
+	repair    func(*host)
+	// The first finding must match cause, and its advice must match fix. Both are regular expressions.
+	cause, fix string
+	// mayLookDead means that other nodes may be unable to tell the fault from a host that is off. Their
+	// advice must include the repair nevertheless.
+	mayLookDead bool
+}
+
+var faults = []fault{
+	{name: "host-off", inject: (*host).powerOff, repair: (*host).powerOn,
+		cause: "host does not respond", fix: "powered on"},
+	{name: "daemon-stopped", inject: (*host).stop, repair: (*host).start,
+		cause: "not running|is the daemon running", fix: "start"},
+	{name: "cable-pulled", inject: func(h *host) { h.must(h.Unplug()) }, repair: func(h *host) { h.must(h.Replug()) },
+		cause: "eth0 .*no carrier", fix: "cable", mayLookDead: true},
+	{name: "wrong-vlan", inject: func(h *host) { h.must(h.Isolate()) }, repair: func(h *host) { h.must(h.ClearLoss()) },
+		cause: "cut.off", fix: "VLAN", mayLookDead: true},
+	{name: "interface-renamed", nodesOnly: true, inject: rename("eth0", "ens3"), repair: rename("ens3", "eth0"),
+		cause: "eth0: no such interface", fix: "rename"},
+	{name: "firewall-tcp", inject: closePort("tcp"), repair: openPort,
+		cause: "TCP .*is blocked", fix: "allow TCP on port 7950"},
+	{name: "firewall-udp", inject: closePort("udp"), repair: openPort,
+		cause: "UDP .*is blocked|not over UDP", fix: "allow (TCP and )?UDP on port 7950"},
+	{name: "firewall-both", inject: closePort("{ tcp, udp }"), repair: openPort,
+		cause: "UDP .*blocked|not over UDP", fix: "allows? TCP and UDP on port 7950"},
+	{name: "service-dead", nodesOnly: true, inject: (*host).stopService, repair: (*host).startService,
+		cause: "proxy.*connection refused", fix: "repair the service"},
+	{name: "notify-not-executable", nodesOnly: true, inject: chmodHook(0o644), repair: chmodHook(0o755),
+		cause: "bin/start.* not executable", fix: "chmod"},
+	{name: "start-hook-not-executable", nodesOnly: true, prepare: func(h *host) { h.site.startHook = "before_active" },
+		inject: chmodHook(0o644), repair: chmodHook(0o755),
+		cause: "bin/start.* not executable", fix: "chmod"},
+	{name: "disk-full", prepare: (*host).addDisk,
+		inject: func(h *host) { h.must(h.disk.Fill()) }, repair: func(h *host) { h.must(h.disk.Unfill()) },
+		cause: "no space left|disk is nearly full", fix: "free (up )?space"},
+	{name: "wrong-key", nodesOnly: true,
+		inject: func(h *host) { h.restartWithKey(h.site.newKey()) }, repair: func(h *host) { h.restartWithKey(h.site.key) },
+		cause: "different cluster key", fix: "copy the key_file"},
+	{name: "data-lost", inject: (*host).loseData, repair: (*host).rejoin,
+		cause: "data_dir|data directory", fix: "quorate remove|witness --token"},
+}
+
+func (h *host) hasSecondNetwork() bool { return h.site.secondNetwork && !h.isWitness() }
+
+func (h *host) powerOff() {
+	h.isOff = true
+	h.must(h.daemon.Freeze()) // the peers must not see its connections close
+	h.must(h.Unplug())
+	if h.hasSecondNetwork() {
+		h.must(h.UnplugSecondNetwork())
+	}
+	h.must(h.daemon.Kill())
+}
+
+func (h *host) powerOn() {
+	h.isOff = false
+	h.must(h.Replug())
+	if h.hasSecondNetwork() {
+		h.must(h.ReplugSecondNetwork())
+	}
+	h.start()
+}
+
+func rename(from, to string) func(*host) {
+	return func(h *host) {
+		h.shell(fmt.Sprintf("ip -batch - <<E\nlink set %s down\nlink set %[1]s name %s\nlink set %[2]s up\nE", from, to))
+	}
+}
+
+// closePort returns a fault in which the host's firewall drops what arrives for the node port.
+func closePort(protocols string) func(*host) {
+	return func(h *host) {
+		h.shell("nft 'table inet firewall { chain input { type filter hook input priority 0; meta l4proto " +
+			protocols + " th dport 7950 drop; }; }'")
+	}
+}
+
+func openPort(h *host) { h.shell("nft delete table inet firewall") }
+
+func chmodHook(mode os.FileMode) func(*host) {
+	return func(h *host) { h.must(os.Chmod(h.path("bin/start"), mode)) }
+}
+
+func (h *host) addDisk() {
+	mountPoint := h.path(h.site.lab.ID() + "-disk")
+	h.must(os.Mkdir(mountPoint, 0o755))
+	disk, err := h.site.lab.NewDiskOfSize(mountPoint, 64<<20)
+	if errors.Is(err, lab.ErrNoDisks) {
+		h.site.t.Skip(err)
+	}
+	h.must(err)
+	h.disk = disk
+	h.dataDir = filepath.Join(mountPoint, "data")
+}
+
+func (h *host) restartWithKey(key string) {
+	h.stop()
+	h.writeKey(key)
+	h.start()
+}
+
+func (h *host) loseData() {
+	h.stop()
+	h.must(os.RemoveAll(h.dataDir))
+	h.start()
+}
+
+// rejoin makes a host that has lost its data a voter again, as the manual describes.
+func (h *host) rejoin() {
+	if !h.isWitness() {
+		h.peer().mustRun("remove", h.Name)
+		return
+	}
+	h.site.readToken()
+	for _, node := range slices.Backward(h.site.hosts) {
+		node.restart()
+		node.awaitSafeToStop()
+	}
+}

@@ -1,0 +1,174 @@
+package incidents
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/internal/finding"
+	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/util/slicesx"
+	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/tier"
+)
+
+var update = flag.Bool("update", false, "rewrite the output of `quorate status` in testdata")
+
+// settleTime is how long the slowest consequence of a fault takes to appear. Only -update waits that long.
+const settleTime = 25 * time.Second
+
+// An incident is a fault on one host of a cluster.
+type incident struct {
+	shape shape
+	fault fault
+	role  string // of the host: owner, standby or witness
+}
+
+func allIncidents() (all []incident) {
+	for _, sh := range shapes {
+		for _, f := range faults {
+			all = append(all, incident{sh, f, "owner"}, incident{sh, f, "standby"})
+			if sh.hasWitness() && !f.nodesOnly {
+				all = append(all, incident{sh, f, "witness"})
+			}
+		}
+	}
+	return all
+}
+
+func (in incident) name() string { return in.shape.name + "/" + in.fault.name + "-on-" + in.role }
+
+func TestIncidents(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	for _, in := range allIncidents() {
+		t.Run(in.name(), func(t *testing.T) {
+			t.Parallel()
+			in.run(t)
+		})
+	}
+}
+
+func (in incident) run(t *testing.T) {
+	s := newSite(t, in.shape)
+	culprit := map[string]*host{"owner": s.hosts[0], "standby": s.hosts[1], "witness": s.witness}[in.role]
+	if in.fault.prepare != nil {
+		in.fault.prepare(culprit)
+	}
+	s.form()
+	in.fault.inject(culprit)
+	if *update {
+		time.Sleep(settleTime)
+	}
+	s.await("every node names the fault", func() string { return in.fault.misdiagnosis(culprit) })
+	s.wantTranscript(filepath.Join("testdata", in.name()+".txt"))
+	s.await("doctor agrees with the forecast", culprit.peer().doctorContradiction)
+	in.fault.repair(culprit)
+	s.awaitOK()
+}
+
+func (s *site) wantTranscript(file string) {
+	s.t.Helper()
+	if *update {
+		must.Do(s.t, os.MkdirAll(filepath.Dir(file), 0o755))
+		must.Do(s.t, os.WriteFile(file, []byte(s.transcript()), 0o644))
+		return
+	}
+	want := string(must.Get(os.ReadFile(file))(s.t))
+	s.await("the output equals "+file+" (-want +got)", func() string {
+		return cmp.Diff(strings.Split(want, "\n"), strings.Split(s.transcript(), "\n"))
+	})
+}
+
+// rootCauses returns the findings that have a fix of their own.
+func (r report) rootCauses() []reportedFinding {
+	return slices.DeleteFunc(slices.Clone(r.Findings), func(f reportedFinding) bool { return len(f.CausedBy) > 0 })
+}
+
+// misdiagnosis returns what is wrong with the findings of some node while the culprit has the fault, or "".
+func (f fault) misdiagnosis(culprit *host) string {
+	for _, h := range culprit.site.poweredNodes() {
+		r := h.status()
+		problem := "want exactly one root cause"
+		if len(r.rootCauses()) == 1 {
+			problem = f.judge(r.Findings[0], h, culprit)
+		}
+		if problem != "" {
+			return fmt.Sprintf("%s reports %+v, %s", h.Name, r.rootCauses(), problem)
+		}
+	}
+	return ""
+}
+
+// anotherCommand matches advice that only sends the operator to another diagnosis.
+var anotherCommand = regexp.MustCompile("^(run `)?quorate (explain|status|doctor)")
+
+// judge returns why a finding on the viewer does not describe the culprit's fault, or "".
+func (f fault) judge(found reportedFinding, viewer, culprit *host) string {
+	cause := f.cause
+	if f.mayLookDead && viewer != culprit && !culprit.hasSecondNetwork() {
+		cause = "host does not respond"
+	}
+	isAboutViewer := found.Node == viewer.Name || strings.Contains(found.Message, "this node")
+	switch {
+	case !regexp.MustCompile(cause).MatchString(found.Message):
+		return fmt.Sprintf("want the message to match %q", cause)
+	case !strings.Contains(found.Message, culprit.Name) && !(viewer == culprit && isAboutViewer):
+		return "want the message to name " + culprit.Name
+	case !regexp.MustCompile(f.fix).MatchString(found.Advice), anotherCommand.MatchString(found.Advice):
+		return fmt.Sprintf("want the fix to be the repair, which matches %q", f.fix)
+	}
+	return ""
+}
+
+// doctorContradiction returns how the doctor contradicts the status on h, or "". The status knows every fault
+// of the table, so none needs a test that only the doctor makes.
+func (h *host) doctorContradiction() string {
+	var r doctor.Report
+	h.decode(&r, "doctor", "--time", doctor.MinProbeDuration.String())
+	problems := slices.DeleteFunc(r.Findings, func(f doctor.Finding) bool { return f.Severity < finding.Warning })
+	forecast := h.status().VIPs[0].Forecast
+	if forecast == nil || len(problems) == 0 {
+		return fmt.Sprintf("%s has the forecast %+v and the doctor's findings %+v, want both", h.Name, forecast, problems)
+	}
+	result := forecast.IfFails.Result
+	wouldBreak := r.Broken > 0 && !r.Uncertain
+	if want := result == nodestatus.ResultDown || result == nodestatus.ResultUnhealthy; wouldBreak != want {
+		return fmt.Sprintf("doctor on %s says that a failover would break: %t, but the forecast is %s; findings: %+v",
+			h.Name, wouldBreak, result, problems)
+	}
+	return ""
+}
+
+// TestIndependentFaults checks that one fault does not hide another, even on the same host.
+func TestIndependentFaults(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	s := newSite(t, shapes[1])
+	s.form()
+	standby := s.hosts[1]
+	wantCauses := func(h *host, want ...nodestatus.Code) {
+		t.Helper()
+		s.await(h.Name+" reports each fault (-want +got)", func() string {
+			got := slicesx.Map(h.status().rootCauses(), func(f reportedFinding) nodestatus.Code { return f.Code })
+			slices.Sort(got)
+			return cmp.Diff(want, got)
+		})
+	}
+	standby.stopService()
+	standby.must(standby.Unplug())
+	wantCauses(standby, "check", "node-interface-down")
+	s.witness.stop()
+	wantCauses(standby, "check", "node-interface-down", "node-silent")
+	standby.must(standby.Replug())
+	wantCauses(s.hosts[0], "node-silent", "unfit-check-failed")
+}

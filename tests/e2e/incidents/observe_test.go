@@ -1,0 +1,84 @@
+package incidents
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/quorate/quorate/internal/nodestatus"
+)
+
+const (
+	patience     = 2 * time.Minute // a healthy witness is asked for its state once a minute
+	pollInterval = 2 * time.Second
+)
+
+// A report is the output of `quorate status --json`.
+type report struct {
+	nodestatus.Status
+	Verdict  string
+	Findings []reportedFinding
+	Wait     string
+	Error    string // why the daemon did not respond
+}
+
+type reportedFinding struct {
+	nodestatus.Finding
+	Grade string `json:"grade"` // finding.Severity decodes only the doctor's values
+}
+
+// decode runs a command with --json. It ignores the exit code, which reflects the verdict.
+func (h *host) decode(v any, args ...string) {
+	h.site.t.Helper()
+	out, runErr := h.run(append(args, "--json")...)
+	if err := json.Unmarshal(out, v); err != nil {
+		h.site.t.Fatalf("%s# quorate %s: decoding the output failed: %v (%v)", h.Name, args[0], err, runErr)
+	}
+}
+
+func (h *host) status() (r report) {
+	h.decode(&r, "status")
+	return r
+}
+
+// await polls until obstacle returns "". If that takes too long, it fails the test with the last obstacle.
+func (s *site) await(what string, obstacle func() string) {
+	s.t.Helper()
+	deadline := time.Now().Add(patience)
+	for last := obstacle(); last != ""; last = obstacle() {
+		if time.Now().After(deadline) {
+			s.t.Fatalf("timed out waiting until %s:\n%s", what, last)
+		}
+		time.Sleep(pollInterval)
+	}
+}
+
+// awaitOK waits until every node has the verdict OK, and any node may be stopped.
+func (s *site) awaitOK() {
+	s.t.Helper()
+	s.await("the verdict is OK", func() string {
+		for _, h := range s.hosts {
+			if r := h.status(); r.Verdict != "ok" || r.Wait != "" || r.IsForecastSettling() {
+				return fmt.Sprintf("%s reports %+v, and waits for %q", h.Name, r.Findings, r.Wait)
+			}
+		}
+		return ""
+	})
+}
+
+// awaitSafeToStop waits as `quorate status --wait` does.
+func (h *host) awaitSafeToStop() {
+	h.site.t.Helper()
+	h.site.await("`status --wait` passes on "+h.Name, func() string {
+		if _, err := h.run("status", "--wait", "5s"); err != nil {
+			return err.Error()
+		}
+		return ""
+	})
+}
+
+// poweredNodes returns the nodes on whose hosts an operator can run a command.
+func (s *site) poweredNodes() []*host {
+	return slices.DeleteFunc(slices.Clone(s.hosts), func(h *host) bool { return h.isOff })
+}
