@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 const (
@@ -62,6 +63,21 @@ func (s *site) awaitOK() {
 			if r := h.status(); r.Verdict != "ok" || r.Wait != "" || r.IsForecastSettling() {
 				return fmt.Sprintf("%s reports %+v, and waits for %q", h.Name, r.Findings, r.Wait)
 			}
+		}
+		return ""
+	})
+}
+
+// awaitIdleLog waits until no node has applied a log entry for pollInterval. The history records a takeover a
+// second later, and a node that a fault kept from that entry would also be shown as catching up.
+func (s *site) awaitIdleLog() {
+	s.t.Helper()
+	var last []uint64
+	s.await("the Raft log is idle", func() string {
+		previous := last
+		last = slicesx.Map(s.hosts[0].status().Members, func(m nodestatus.MemberStatus) uint64 { return m.Applied })
+		if !slices.Equal(previous, last) {
+			return fmt.Sprintf("the applied indexes have changed from %v to %v", previous, last)
 		}
 		return ""
 	})

@@ -142,7 +142,7 @@ func (s *site) start() {
 	}
 }
 
-// form starts the cluster, and waits until it is healthy and n1 holds the VIP.
+// form starts the cluster, and waits until it is healthy and idle, and n1 holds the VIP.
 func (s *site) form() {
 	s.start()
 	s.awaitOK()
@@ -150,6 +150,7 @@ func (s *site) form() {
 		n1.mustRun("move", "web", n1.Name)
 		s.awaitOK()
 	}
+	s.awaitIdleLog()
 }
 
 func (s *site) readToken() {
