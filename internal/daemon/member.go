@@ -26,7 +26,7 @@ type memberNode struct {
 func newMemberNode(opt Options) *memberNode {
 	n := &memberNode{}
 	n.liveNode = newLiveNode(opt, n.compareDocument)
-	n.membership = newMembership(n.node)
+	n.membership = newMembership(n.node, n.cfg)
 	n.describe = n.describeStatus
 	return n
 }

@@ -19,10 +19,11 @@ import (
 
 // A membership holds the components that a node needs to belong to a cluster, in shadow mode too.
 type membership struct {
-	node     *node
-	drift    *driftMonitor
-	queues   *queueMonitor
-	settings admin.SettingsCache
+	node             *node
+	drift            *driftMonitor
+	queues           *queueMonitor
+	settings         admin.SettingsCache
+	bootstrapProblem config.Problem // see cluster.Config
 	// onPathFailure is optional, and must be set before join. See cluster.Config.
 	onPathFailure func(own netip.Addr)
 
@@ -32,8 +33,11 @@ type membership struct {
 	secrets *cluster.Secrets
 }
 
-func newMembership(n *node) *membership {
-	return &membership{node: n, drift: newDriftMonitor(n.cfg), queues: newQueueMonitor(n)}
+// newMembership returns the membership of n. file is the configuration as the operator wrote it, which unlike
+// that of a shadow node has the witness.
+func newMembership(n *node, file *config.Config) *membership {
+	problem, _ := config.BootstrapProblem(file)
+	return &membership{node: n, drift: newDriftMonitor(n.cfg), queues: newQueueMonitor(n), bootstrapProblem: problem}
 }
 
 // open locks the data directory, and reads the node's identity and secrets.
@@ -57,7 +61,6 @@ func (m *membership) open() (err error) {
 func (m *membership) join(a agent.Config, onNeighbours func(from netip.AddrPort, payload []byte)) (err error) {
 	n := m.node
 	a.Core.Boot = m.boot
-	bootstrapProblem, _ := config.BootstrapProblem(n.cfg)
 	// The peer handler needs the kernel and the agent in n.admin, which listenAPI sets later. That
 	// is early enough, because the peer link serves no request before Member.Run.
 	n.member, err = cluster.Join(cluster.Config{
@@ -73,7 +76,7 @@ func (m *membership) join(a agent.Config, onNeighbours func(from netip.AddrPort,
 		Sockets:       paths.HostSockets{},
 		HostAddresses: n.hostAddresses,
 
-		BootstrapProblem: bootstrapProblem,
+		BootstrapProblem: m.bootstrapProblem,
 	})
 	if err != nil {
 		return err

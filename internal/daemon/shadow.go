@@ -33,14 +33,15 @@ const (
 // returns a report of its observations. Options.Reload is ignored. Options.Links must omit the
 // VIPs, which are already on this host.
 func Shadow(ctx context.Context, opt Options) (shadow.Report, error) {
-	opt.Config = ShadowConfig(opt.Config)
+	file := opt.Config
+	opt.Config = ShadowConfig(file)
 	opt.Log = opt.Log.With("shadow", true)
 	n := newShadowNode(opt)
 	var err error
 	if opt.Config.Election == config.ElectVRRP {
 		err = newShadowStandalone(n).run(ctx)
 	} else {
-		err = newShadowMember(n).run(ctx)
+		err = newShadowMember(n, file).run(ctx)
 	}
 	return n.observer.Report(), err
 }
@@ -150,8 +151,8 @@ type shadowMember struct {
 	membership *membership
 }
 
-func newShadowMember(base *shadowNode) *shadowMember {
-	n := &shadowMember{shadowNode: base, membership: newMembership(base.node)}
+func newShadowMember(base *shadowNode, file *config.Config) *shadowMember {
+	n := &shadowMember{shadowNode: base, membership: newMembership(base.node, file)}
 	n.describe = n.describeStatus
 	return n
 }
