@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strconv"
 	"syscall"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -98,10 +97,10 @@ func mayBePermanentVIP(addr netip.Addr, index int) bool {
 	// struct ifaddrmsg: family, prefix length, flags, scope, index
 	header := binary.NativeEndian.AppendUint32([]byte{unix.AF_INET6, 0, 0, 0}, uint32(index))
 	var request rtnetlink.Batch
-	request.Add(unix.RTM_GETADDR, unix.NLM_F_ACK, header) // the acknowledgement ends the reply
+	request.Add(unix.RTM_GETADDR, 0, header)
 	request.Attr(unix.IFA_ADDRESS, addr.AsSlice())
 	found := false
-	err = conn.Dump(&request, time.Time{}, func(entry []byte) {
+	err = conn.Get(&request, func(entry []byte) {
 		a, ok := parseAddress(entry)
 		found = ok && a.permanent && a.metric == permanentMetric
 	})
@@ -142,8 +141,8 @@ func zoneIndex(addr netip.Addr) int {
 	if addr.Zone() == "" {
 		return 0
 	}
-	if link, err := net.InterfaceByName(addr.Zone()); err == nil {
-		return link.Index
+	if index, err := rtnetlink.InterfaceIndex(addr.Zone()); err == nil {
+		return index
 	}
 	index, _ := strconv.Atoi(addr.Zone()) // a zone can also be numeric
 	return index

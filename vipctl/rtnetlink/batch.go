@@ -64,6 +64,12 @@ func (b *Batch) updateLength() {
 	binary.NativeEndian.PutUint32(b.buf[start:], uint32(len(b.buf)-start))
 }
 
+// requestAck asks the kernel to acknowledge request i even if the request succeeds.
+func (b *Batch) requestAck(i int) {
+	flags := b.buf[b.starts[i]+6:]
+	binary.NativeEndian.PutUint16(flags, binary.NativeEndian.Uint16(flags)|unix.NLM_F_ACK)
+}
+
 // Len returns the number of requests in the batch.
 func (b *Batch) Len() int { return len(b.starts) }
 

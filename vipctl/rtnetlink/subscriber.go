@@ -202,15 +202,12 @@ func IgnoreManagedAddresses() []bpf.Instruction {
 	// Classic BPF loads values in network byte order.
 	var kind [2]byte
 	binary.NativeEndian.PutUint16(kind[:], unix.RTM_NEWADDR)
-	const (
-		firstAttribute = unix.SizeofNlMsghdr + unix.SizeofIfAddrmsg
-		protocol       = 11 // IFA_PROTO in include/uapi/linux/if_addr.h, since Linux 5.18
-	)
+	const firstAttribute = unix.SizeofNlMsghdr + unix.SizeofIfAddrmsg
 	return []bpf.Instruction{
 		bpf.LoadAbsolute{Off: 4, Size: 2}, // message type
 		bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: uint32(binary.BigEndian.Uint16(kind[:])), SkipTrue: 7},
 		bpf.LoadConstant{Dst: bpf.RegA, Val: firstAttribute},
-		bpf.LoadConstant{Dst: bpf.RegX, Val: protocol},
+		bpf.LoadConstant{Dst: bpf.RegX, Val: ifaProto},
 		bpf.LoadExtension{Num: bpf.ExtNetlinkAttr}, // offset of the attribute, or 0 if absent
 		bpf.JumpIf{Cond: bpf.JumpEqual, Val: 0, SkipTrue: 3},
 		bpf.TAX{},
