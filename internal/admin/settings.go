@@ -31,9 +31,8 @@ type SettingsCache struct {
 // findBlockingSettings returns the host settings that would keep clients from reaching the VIPs in
 // doc.
 func findBlockingSettings(doc fsm.Document, k *kernel.Kernel) []nodestatus.SettingStatus {
-	return diagnose.BlockingSettings(&doctor.Facts{
-		Interfaces: collect.DescribeInterfaces(collect.InterfaceUses(doc, collect.NewInterfaceResolver(k)), nil),
-	})
+	uses := collect.InterfaceUses(doc, collect.NewInterfaceResolver(k))
+	return diagnose.BlockingSettings(&doctor.Facts{Interfaces: collect.DescribeInterfaces(k, uses, nil)})
 }
 
 // Get returns the settings of this host that would keep clients from reaching the VIPs in doc, the

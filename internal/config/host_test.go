@@ -340,6 +340,7 @@ func TestFenceKindString(t *testing.T) {
 func TestRouteConflictsWithHost(t *testing.T) {
 	p := netip.MustParsePrefix
 	eth0 := link("eth0", "10.0.0.1/24")
+	eth0.RoutesKnown = true
 	eth0.Routes = []fsm.Route{
 		{To: p("10.0.0.0/24"), Table: 254},
 		{To: p("10.8.0.0/16"), Table: 254}, // the prefix route of another group's VIP

@@ -115,12 +115,10 @@ func (h *hostChecker) checkRoutesAndRules(g fsm.Group) {
 // checkRoute verifies that the kernel would accept r: it must not duplicate one of the host's
 // routes, and its next hop must be directly reachable.
 func (h *hostChecker) checkRoute(g fsm.Group, r fsm.Route) {
-	haveRoutes := false
-	direct := r.OnLink || !r.Via.IsValid() || r.Via.IsLinkLocalUnicast()
+	direct := !NeedsRouteToNextHop(g, r, h.links)
 	iface := RouteInterface(g, r, h.links)
 	for _, l := range h.links {
 		for _, own := range l.Routes {
-			haveRoutes = true
 			if own.To == r.To && cmp.Or(own.Table, tableMain) == cmp.Or(r.Table, tableMain) &&
 				effectiveMetric(own) == effectiveMetric(r) && !h.isPrefixRoute(own, l) {
 				h.add(routePath(g.Name, r), "conflicts with an existing route on this host, "+own.String(), "",
@@ -132,21 +130,28 @@ func (h *hostChecker) checkRoute(g fsm.Group, r fsm.Route) {
 			}
 		}
 	}
-	// A VIP adds a route to its subnet, unless the host already has an address there.
-	for _, p := range g.Addresses {
-		if direct {
-			break
-		}
-		if p.Contains(r.Via) && VIPInterface(g, p.Addr(), h.links) == iface {
-			hostInSubnet := len(InterfacesFor(p.Addr(), h.links)) > 0
-			direct = !hostInSubnet && !g.Specs[p.Addr()].NoPrefixRoute
-		}
-	}
-	if haveRoutes && !direct {
+	if !direct && slices.ContainsFunc(h.links, func(l Link) bool { return l.RoutesKnown }) {
 		h.add(routePath(g.Name, r), "has a next hop outside this host's subnets on "+iface, r.Via.String(),
 			"correct the next hop or the host's prefix length ("+h.listNetworks()+
 				"), or add onlink: true if the next hop is directly connected")
 	}
+}
+
+// NeedsRouteToNextHop reports whether a route of group g depends on a direct route of the host to
+// its next hop. links must not contain VIPs; see WithoutVIPs.
+func NeedsRouteToNextHop(g fsm.Group, r fsm.Route, links []Link) bool {
+	if r.OnLink || !r.Via.IsValid() || r.Via.IsLinkLocalUnicast() {
+		return false
+	}
+	iface := RouteInterface(g, r, links)
+	// A VIP adds a route to its subnet, unless the host already has an address there.
+	return !slices.ContainsFunc(g.Addresses, func(p netip.Prefix) bool {
+		if !p.Contains(r.Via) || VIPInterface(g, p.Addr(), links) != iface {
+			return false
+		}
+		hostInSubnet := len(InterfacesFor(p.Addr(), links)) > 0
+		return !hostInSubnet && !g.Specs[p.Addr()].NoPrefixRoute
+	})
 }
 
 // isPrefixRoute reports whether r, a route listed on l, is in the main table and leads directly to

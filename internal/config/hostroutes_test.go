@@ -30,6 +30,7 @@ func TestStaticRouteToSubnet(t *testing.T) {
 	} {
 		links := []Link{link("lo", "127.0.0.1/8"), link("eth0", "10.0.0.1/24"), link("eth1", "10.1.0.1/24")}
 		links[tt.listedOn].Routes = []fsm.Route{tt.own}
+		links[tt.listedOn].RoutesKnown = true
 		r := fsm.Route{To: tt.own.To, Interface: "eth0", Table: tt.own.Table, Metric: tt.own.Metric}
 		doc := fsm.Document{Groups: []fsm.Group{{
 			Name:      "web",

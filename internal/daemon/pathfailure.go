@@ -11,7 +11,6 @@ import (
 	"github.com/quorate/quorate/internal/linktopo"
 	"github.com/quorate/quorate/internal/paths/pathstate"
 	"github.com/quorate/quorate/internal/util/slicesx"
-	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
 // With a second network, an owner that loses the clients' LAN keeps its lease. This file connects the
@@ -37,19 +36,18 @@ func (n *memberNode) newCarrierMonitor() *carrier.Monitor {
 
 // locateNodeAddresses returns the interface index of this node's address on each network.
 func (n *memberNode) locateNodeAddresses() map[netip.Addr]int {
-	all, err := rtnetlink.Dump("addresses", func() ([]netlink.Addr, error) {
-		return n.kernel.Netlink().AddrList(nil, netlink.FAMILY_ALL)
-	})
+	snapshot, err := n.kernel.CachedSnapshot()
 	if err != nil {
 		n.log.Debug("failed to find the interfaces of the node addresses", "error", err)
+		return nil
 	}
 	indexOf := map[netip.Addr]int{}
-	for _, a := range all {
-		switch addr := rtnetlink.PrefixOf(a.IPNet).Addr(); {
+	for index, prefix := range snapshot.All {
+		switch addr := prefix.Addr(); {
 		case addr == n.cfg.Address.Addr().WithZone(""):
-			indexOf[n.cfg.Address.Addr()] = a.LinkIndex
+			indexOf[n.cfg.Address.Addr()] = index
 		case n.cfg.SecondNetwork.Contains(addr) && !n.isVIP(addr):
-			indexOf[addr] = a.LinkIndex
+			indexOf[addr] = index
 		}
 	}
 	return indexOf
@@ -57,7 +55,7 @@ func (n *memberNode) locateNodeAddresses() map[netip.Addr]int {
 
 // postNetworkLinks tells the agent which interfaces depend on each network.
 func (n *memberNode) postNetworkLinks(indexOf map[netip.Addr]int) {
-	links, err := rtnetlink.Dump("interfaces", n.kernel.Netlink().LinkList)
+	links, err := n.kernel.CachedDevices()
 	if err != nil { // the next failure of a path causes another attempt
 		n.log.Debug("failed to find the interfaces of the two networks", "error", err)
 		return

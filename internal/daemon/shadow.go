@@ -204,7 +204,9 @@ func (n *shadowMember) close() {
 
 func (n *shadowMember) describeStatus(s *nodestatus.Status) {
 	n.membership.describeCluster(s)
-	s.NodeAddressMissing = n.membership.nodeAddressProblem()
+	if !isLocal(n.cfg.Address.Addr()) {
+		s.NodeAddressMissing = n.membership.nodeAddressProblem()
+	}
 	s.Settings = n.membership.blockingSettings()
 	n.membership.describeSecrets(s)
 	s.VRRPReceived = n.speaker.Counts()

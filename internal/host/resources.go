@@ -63,7 +63,7 @@ func (h Host) Reconcile(
 	h.egress.refresh()
 	otherClusters := h.otherClusters.refresh(vips, h.egress.fenceOrNil())
 	at := time.Now()
-	v, err := h.Kernel.Snapshot()
+	v, err := h.Kernel.CachedSnapshot()
 	if err != nil {
 		return core.ReconcileResult{Err: err}
 	}

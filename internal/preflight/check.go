@@ -25,6 +25,7 @@ import (
 	"github.com/quorate/quorate/internal/initsys"
 	"github.com/quorate/quorate/internal/keepalived"
 	"github.com/quorate/quorate/vipctl/fence"
+	"github.com/quorate/quorate/vipctl/kernel"
 )
 
 // A Result is the outcome of Check.
@@ -229,10 +230,15 @@ func (r *Result) checkHostSettings(cfg *config.Config, links []config.Link) {
 	if cfg.Role != fsm.Member {
 		return
 	}
+	k, err := kernel.Open()
+	if err != nil {
+		return // the settings are unknown, so report nothing
+	}
+	defer k.Close()
 	uses := collect.InterfaceUses(cfg.Document, func(g fsm.Group, a netip.Addr) string {
 		return config.VIPInterface(g, a, links)
 	})
-	for _, s := range diagnose.BlockingSettings(&doctor.Facts{Interfaces: collect.DescribeInterfaces(uses, nil)}) {
+	for _, s := range diagnose.BlockingSettings(&doctor.Facts{Interfaces: collect.DescribeInterfaces(k, uses, nil)}) {
 		r.warnf(s.ID, "%s; %s", s.Description, s.Hint)
 	}
 }

@@ -3,14 +3,11 @@ package preflight
 import (
 	"errors"
 	"io/fs"
-	"math"
 	"net"
-	"net/netip"
 	"os"
 	"slices"
 
 	"github.com/vishvananda/netlink"
-	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
@@ -70,12 +67,7 @@ func Links(doc fsm.Document) ([]config.Link, error) {
 	if err != nil {
 		return nil, err
 	}
-	addrs, err := rtnetlink.Dump("this host's addresses",
-		func() ([]netlink.Addr, error) { return netlink.AddrList(nil, netlink.FAMILY_ALL) })
-	if err != nil {
-		return nil, err
-	}
-	permanentVIPs, err := kernel.PermanentVIPs()
+	addrs, err := listAddresses()
 	if err != nil {
 		return nil, err
 	}
@@ -99,20 +91,30 @@ func Links(doc fsm.Document) ([]config.Link, error) {
 			}
 		}
 		link.AnswersARP = link.Loopback && kernel.RepliesToLoopbackARP()
-		for _, addr := range addrs {
-			if addr.LinkIndex == a.Index {
-				link.Addresses = append(link.Addresses, toLinkAddress(addr, permanentVIPs[a.Index]))
-			}
-		}
+		link.Addresses = addrs[a.Index]
 		out = append(out, link)
 	}
-	return out, addHostRoutes(out, names, doc)
+	return out, errors.Join(addHostRoutes(out, doc), addHostRules(out, doc))
 }
 
-// toLinkAddress converts addr. permanentVIPs are the addresses that quorate has added to the same
-// interface without a lifetime.
-func toLinkAddress(addr netlink.Addr, permanentVIPs []netip.Addr) config.LinkAddress {
-	prefix := rtnetlink.PrefixOf(addr.IPNet)
-	noLifetime := addr.Flags&unix.IFA_F_PERMANENT != 0 || uint32(addr.ValidLft) == math.MaxUint32
-	return config.LinkAddress{Prefix: prefix, Permanent: noLifetime && !slices.Contains(permanentVIPs, prefix.Addr())}
+// listAddresses returns this host's addresses by interface index.
+func listAddresses() (map[int][]config.LinkAddress, error) {
+	var all []rtnetlink.Address
+	err := rtnetlink.With(func(c *rtnetlink.Conn) (err error) {
+		all, err = c.ListAddresses(0)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	permanentVIPs, err := kernel.PermanentVIPs()
+	if err != nil {
+		return nil, err
+	}
+	byLink := map[int][]config.LinkAddress{}
+	for _, a := range all {
+		isStatic := a.Permanent && !slices.Contains(permanentVIPs[a.Index], a.Prefix.Addr())
+		byLink[a.Index] = append(byLink[a.Index], config.LinkAddress{Prefix: a.Prefix, Permanent: isStatic})
+	}
+	return byLink, nil
 }

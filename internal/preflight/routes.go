@@ -1,12 +1,12 @@
 package preflight
 
 import (
+	"errors"
 	"net"
 	"net/netip"
 	"slices"
 
 	"github.com/vishvananda/netlink"
-	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
@@ -14,43 +14,57 @@ import (
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
-// addHostRoutes adds the host's own routes and rules to links. It includes only the routes that
-// those in doc could conflict with or depend on, because a router can have a million others, and it
-// includes rules only if doc has any.
-func addHostRoutes(links []config.Link, names map[int]string, doc fsm.Document) error {
-	wanted := map[netip.Prefix]bool{}
-	rules := false
+// addHostRoutes adds the host's own routes to links. It includes only the routes that those in doc
+// could conflict with or depend on, because a router can have a million others.
+func addHostRoutes(links []config.Link, doc fsm.Document) error {
+	routes, nextHops := listGroupRoutes(doc, config.WithoutVIPs(doc, links))
+	if len(links) == 0 || len(routes) == 0 {
+		return nil
+	}
+	k, err := kernel.Open()
+	if err != nil {
+		return err
+	}
+	defer k.Close()
+	found, err := k.FindHostRoutes(routes, nextHops)
+	// A search that runs out of time must not block a change. The kernel still rejects a wrong route.
+	if err != nil && !errors.Is(err, rtnetlink.ErrTooSlow) {
+		return err
+	}
+	for i := range links {
+		links[i].RoutesKnown = err == nil
+	}
+	for _, r := range found {
+		l := findLinkOrLoopback(links, r.Interface)
+		l.Routes = append(l.Routes, r)
+	}
+	return nil
+}
+
+// listGroupRoutes returns the routes of all groups, and the next hops to which the host needs a route.
+func listGroupRoutes(doc fsm.Document, links []config.Link) (routes []fsm.Route, nextHops []kernel.NextHop) {
 	for _, g := range doc.Groups {
+		routes = append(routes, g.Routes...)
 		for _, r := range g.Routes {
-			wanted[r.To] = true
-		}
-		rules = rules || len(g.Rules) > 0
-	}
-	if len(links) > 0 && len(wanted) > 0 {
-		dumped, err := listHostRoutes(wanted)
-		if err != nil {
-			return err
-		}
-		for _, r := range dumped {
-			l := findLinkOrLoopback(links, names[r.LinkIndex])
-			via, _ := netip.AddrFromSlice(r.Gw)
-			l.Routes = append(l.Routes, fsm.Route{
-				To:        destinationPrefix(r.Dst, r.Family),
-				Via:       via.Unmap(),
-				Interface: names[r.LinkIndex],
-				Table:     uint32(r.Table),
-				Metric:    uint32(r.Priority),
-			})
+			if config.NeedsRouteToNextHop(g, r, links) {
+				nextHops = append(nextHops, kernel.NextHop{Addr: r.Via, Interface: config.RouteInterface(g, r, links)})
+			}
 		}
 	}
-	if len(links) == 0 || !rules {
+	return routes, nextHops
+}
+
+// addHostRules adds the host's own rules to links, if doc has any rules.
+func addHostRules(links []config.Link, doc fsm.Document) error {
+	hasRules := slices.ContainsFunc(doc.Groups, func(g fsm.Group) bool { return len(g.Rules) > 0 })
+	if len(links) == 0 || !hasRules {
 		return nil
 	}
 	dumped, err := rtnetlink.Dump("this host's rules", func() ([]netlink.Rule, error) {
 		return netlink.RuleList(netlink.FAMILY_ALL)
 	})
 	for _, r := range dumped {
-		if !isManagedProtocol(int(r.Protocol)) {
+		if !kernel.IsFailoverProtocol(r.Protocol) {
 			l := findLinkOrLoopback(links, "")
 			l.Rules = append(l.Rules, fsm.Rule{
 				From:      rulePrefix(r.Src),
@@ -65,32 +79,6 @@ func addHostRoutes(links []config.Link, names map[int]string, doc fsm.Document) 
 	return err
 }
 
-// isManagedProtocol reports whether a route or rule with this protocol number was installed by
-// quorate or by a keepalived that is being replaced.
-func isManagedProtocol(protocol int) bool {
-	return protocol == kernel.Protocol || protocol == unix.RTPROT_KEEPALIVED
-}
-
-// listHostRoutes returns the host's own routes to the wanted destinations, and its directly
-// connected routes.
-func listHostRoutes(wanted map[netip.Prefix]bool) ([]netlink.Route, error) {
-	return rtnetlink.Dump("this host's routes", func() (out []netlink.Route, err error) {
-		err = netlink.RouteListFilteredIter(netlink.FAMILY_ALL, &netlink.Route{}, netlink.RT_FILTER_TABLE,
-			func(r netlink.Route) bool {
-				if r.Table == unix.RT_TABLE_LOCAL || isManagedProtocol(int(r.Protocol)) {
-					return true
-				}
-				hasGateway := r.Gw != nil || r.Via != nil || len(r.MultiPath) > 0
-				direct := !hasGateway && r.Type == unix.RTN_UNICAST
-				if direct || wanted[destinationPrefix(r.Dst, r.Family)] {
-					out = append(out, r)
-				}
-				return true
-			})
-		return out, err
-	})
-}
-
 // findLinkOrLoopback returns the interface with the given name, or the loopback interface if there
 // is no such interface.
 func findLinkOrLoopback(links []config.Link, name string) *config.Link {
@@ -99,18 +87,6 @@ func findLinkOrLoopback(links []config.Link, name string) *config.Link {
 		i = max(0, slices.IndexFunc(links, func(l config.Link) bool { return l.Loopback }))
 	}
 	return &links[i]
-}
-
-// destinationPrefix converts a route's destination to a prefix. The default route has either a nil
-// destination or one with prefix length 0.
-func destinationPrefix(n *net.IPNet, family int) netip.Prefix {
-	if p := rtnetlink.PrefixOf(n); p.IsValid() {
-		return p
-	}
-	if family == unix.AF_INET6 {
-		return netip.PrefixFrom(netip.IPv6Unspecified(), 0)
-	}
-	return netip.PrefixFrom(netip.IPv4Unspecified(), 0)
 }
 
 // rulePrefix converts a rule's source or destination to a prefix. The zero Prefix matches any

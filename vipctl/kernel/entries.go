@@ -35,10 +35,8 @@ func deleteEntries[E routeOrRule](k *Kernel, entries []E) error {
 }
 
 // deleteUntilGone deletes the entries that find returns until it returns none. It gives up after
-// three attempts.
+// three attempts. The caller must hold k.configMu.
 func deleteUntilGone[E routeOrRule](k *Kernel, find func() ([]E, error)) error {
-	k.configMu.Lock()
-	defer k.configMu.Unlock()
 	const maxAttempts = 3
 	for attempt := 0; ; attempt++ {
 		found, err := find()

@@ -115,23 +115,22 @@ func (k *Kernel) find(match func(*Snapshot, address) bool) ([]InterfaceAddress, 
 func (s *Snapshot) find(match func(address) bool) (found []InterfaceAddress, err error) {
 	s.k.configMu.Lock()
 	defer s.k.configMu.Unlock()
-	var links map[int]LinkInfo
 	for _, a := range s.addresses {
 		if !match(a) {
 			continue
 		}
-		if links == nil {
-			if links, err = s.k.Links(); err != nil {
-				return nil, err
-			}
+		link, err := s.k.LinkName(a.index)
+		if errors.Is(err, ErrNoLink) {
+			continue
 		}
-		if l, ok := links[a.index]; ok {
-			f := InterfaceAddress{l.Name, a.prefix, a.lifetime, s.isPermanentVIP(a)}
-			if a.permanent {
-				f.Valid = 0
-			}
-			found = append(found, f)
+		if err != nil {
+			return nil, err
 		}
+		f := InterfaceAddress{link, a.prefix, a.lifetime, s.isPermanentVIP(a)}
+		if a.permanent {
+			f.Valid = 0
+		}
+		found = append(found, f)
 	}
 	return found, nil
 }

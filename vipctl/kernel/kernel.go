@@ -23,6 +23,7 @@ import (
 	"time"
 
 	"github.com/vishvananda/netlink"
+	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/internal/util/netns"
@@ -40,12 +41,17 @@ type Kernel struct {
 	conn            *rtnetlink.Conn // for addresses, routes and rules
 	versionHasMarks bool            // Linux 5.18 or later; see supportsMarks
 
-	// configMu serializes changes to addresses, routes and rules, and guards added and lostRoutes.
+	// configMu serializes changes to addresses, routes and rules, and guards the next three fields.
 	configMu sync.Mutex
 	// added holds the addresses that this Kernel has added, keyed by identityKey. They are never
 	// treated as the host's own.
 	added      map[addrKey]addedAddr
 	lostRoutes []hostRoute // routes deleted with the last address of their interface
+	tables     map[tableID]*routeTable
+
+	addressCache dumpCache[[]address]
+	deviceCache  dumpCache[[]netlink.Link]
+	ruleCache    dumpCache[ruleSummary]
 
 	otherDaemonAddrs func() map[netip.Addr]bool     // set by SetOtherDaemonsFunc; may be nil
 	linkLocal        func() map[netip.Addr][]string // set by SetLinkLocalScope; may be nil
@@ -68,7 +74,11 @@ func Open() (*Kernel, error) {
 		versionHasMarks: SupportsAddressProtocol(),
 		added:           map[addrKey]addedAddr{},
 		senders:         map[string]sender{},
+		tables:          map[tableID]*routeTable{},
 	}
+	k.addressCache.groups = []uint{unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR}
+	k.deviceCache.groups = []uint{unix.RTNLGRP_LINK}
+	k.ruleCache.groups = []uint{unix.RTNLGRP_IPV4_RULE, unix.RTNLGRP_IPV6_RULE}
 	err = ns.Do(func() (err error) {
 		if k.nl, err = netlink.NewHandle(unix.NETLINK_ROUTE); err != nil {
 			return err
@@ -131,7 +141,7 @@ func dump[T any](
 // be running or be called afterwards.
 func (k *Kernel) Close() error {
 	k.nl.Close()
-	errs := []error{k.conn.Close()}
+	errs := []error{k.conn.Close(), k.addressCache.close(), k.deviceCache.close(), k.ruleCache.close()}
 	k.sendMu.Lock()
 	defer k.sendMu.Unlock()
 	for _, s := range k.senders {
@@ -185,6 +195,30 @@ func (k *Kernel) Device(name string) (netlink.Link, error) {
 		return nil, fmt.Errorf("look up interface %s: %w", name, err)
 	}
 	return l, nil
+}
+
+// LinkName returns the name of the interface with the given index. The error wraps ErrNoLink if the
+// interface does not exist.
+func (k *Kernel) LinkName(index int) (string, error) {
+	name, err := k.conn.Name(index)
+	if errors.Is(err, unix.ENODEV) {
+		err = ErrNoLink
+	}
+	if err != nil {
+		return "", fmt.Errorf("look up interface %d: %w", index, err)
+	}
+	return name, nil
+}
+
+// DevicesOfKind returns the interfaces of one kind, such as "macvlan". The kernel skips the others.
+func (k *Kernel) DevicesOfKind(kind string) ([]netlink.Link, error) {
+	request := rtnetlink.DumpRequest(unix.RTM_GETLINK, make([]byte, unix.SizeofIfInfomsg))
+	request.Attr(unix.IFLA_LINKINFO, nl.NewRtAttr(unix.IFLA_INFO_KIND, nl.ZeroTerminated(kind)).Serialize())
+	return dump(k, kind+" interfaces", request, func(entry []byte) (netlink.Link, bool) {
+		l, err := netlink.LinkDeserialize(nil, slices.Clone(entry)) // l refers to the bytes
+		// The kernel ignores the filter if the module for the kind is not loaded.
+		return l, err == nil && l.Type() == kind
+	})
 }
 
 // VirtualMACAliasPrefix is the prefix of the alias that identifies a virtual MAC interface.

@@ -2,6 +2,7 @@ package kernel
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -42,29 +43,20 @@ func (k *Kernel) LinkFor(addr netip.Addr) (string, error) {
 // contains addr, even if another interface now matches better. The exception is a bridge port,
 // which is not kept if the bridge also matches.
 func (s *Snapshot) LinkFor(addr netip.Addr, current string) (string, error) {
-	if s.links == nil {
-		var err error
-		if s.links, err = s.k.Links(); err != nil {
-			return "", err
-		}
-	}
-	links := s.links
 	k := s.k
 	k.configMu.Lock()
 	defer k.configMu.Unlock()
-	for _, l := range links {
-		if l.Name != current || !s.hasHostNetwork(l.Index, addr) {
-			continue
-		}
-		masterHasNetwork := l.Master != 0 && s.hasHostNetwork(l.Master, addr)
-		if !masterHasNetwork {
-			return current, nil
-		}
+	keep, err := s.canKeepLink(addr, current)
+	if err != nil {
+		return "", err
+	}
+	if keep {
+		return current, nil
 	}
 	var names, networks []string
 	for _, index := range netipx.LongestMatch(s.hostAddrsByLink, addr) {
-		if l, ok := links[index]; ok {
-			names = append(names, l.Name)
+		if name, err := k.LinkName(index); err == nil {
+			names = append(names, name)
 		}
 	}
 	switch len(names) {
@@ -77,8 +69,8 @@ func (s *Snapshot) LinkFor(addr netip.Addr, current string) (string, error) {
 				addr, splitGroupHint)
 		}
 		for index, p := range s.hostAddrsByLink {
-			if l, ok := links[index]; ok && p.Addr() != addr {
-				networks = append(networks, fmt.Sprintf("%s on %s", p.Masked(), l.Name))
+			if name, err := k.LinkName(index); err == nil && p.Addr() != addr {
+				networks = append(networks, fmt.Sprintf("%s on %s", p.Masked(), name))
 			}
 		}
 		return "", fmt.Errorf("no interface's subnet contains %s (subnets: %s); specify the interface with `interface:`",
@@ -87,6 +79,24 @@ func (s *Snapshot) LinkFor(addr netip.Addr, current string) (string, error) {
 		return "", fmt.Errorf("%s is in the subnet of %s; choose one with `interface:`",
 			addr, strings.Join(names, " and of "))
 	}
+}
+
+// canKeepLink reports whether addr can stay on the named interface, which may be "". The caller must
+// hold k.configMu.
+func (s *Snapshot) canKeepLink(addr netip.Addr, name string) (bool, error) {
+	if name == "" {
+		return false, nil
+	}
+	l, err := s.lookupLink(name)
+	if errors.Is(err, ErrNoLink) {
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	wasRenamed := l.Name != name // and has its old name as an alternative name
+	masterHasNetwork := l.Master != 0 && s.hasHostNetwork(l.Master, addr)
+	return !wasRenamed && !masterHasNetwork && s.hasHostNetwork(l.Index, addr), nil
 }
 
 // hasHostNetwork reports whether the network of one of the host's own addresses on an interface

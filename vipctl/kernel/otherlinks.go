@@ -8,7 +8,6 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/linktopo"
 	"github.com/quorate/quorate/vipctl"
-	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
 // SetLinkLocalScope sets the callbacks that tell the Kernel which links the cluster's IPv6
@@ -63,7 +62,7 @@ func (s *Snapshot) NonClusterLinks() (map[vipctl.InterfaceVLAN]bool, error) {
 	if len(names) == 0 {
 		return s.otherLinks, nil
 	}
-	list, err := rtnetlink.Dump("devices", s.k.nl.LinkList)
+	list, err := s.k.CachedDevices()
 	if err != nil {
 		return nil, err
 	}

@@ -55,23 +55,22 @@ func avoidPrefixMetrics(key routeKey) routeKey {
 	return key
 }
 
-// mayJoinPrefixRoute reports whether all routes of the host with the key of r are prefix routes.
-// The kernel can keep r alongside those, and deleting r by its protocol leaves them. IPv4 prefers
-// r, and IPv6 the older route.
+// mayJoinPrefixRoute reports whether all routes with the key of r are prefix routes. The kernel can
+// keep r alongside those, and deleting r by its protocol leaves them. IPv4 prefers r, and IPv6 the
+// older route.
 func (s *Snapshot) mayJoinPrefixRoute(r route) (bool, error) {
 	isLocalSubnet := slices.ContainsFunc(s.addresses, func(a address) bool { return a.prefix.Masked() == r.key.to })
 	if !isLocalSubnet || r.key.table != unix.RT_TABLE_MAIN {
-		return false, nil // saves the dump, which is slow on a router
+		return false, nil
 	}
-	body := make([]byte, unix.SizeofRtMsg)
-	body[0] = addrFamily(r.key.to.Addr())
-	body[4] = unix.RT_TABLE_MAIN // filter in the kernel, where supported
-	obstacles, err := dump(s.k, "routes", rtnetlink.DumpRequest(unix.RTM_GETROUTE, body),
-		func(entry []byte) (route, bool) {
-			have, ok := parseAnyRoute(entry)
-			return have, ok && have.key == r.key && !isManagedRoute(entry) && !s.isHostPrefixRoute(have)
-		})
-	return err == nil && len(obstacles) == 0, err
+	existing, err := s.k.routesWithKey(r.key)
+	hasObstacle := slices.ContainsFunc(existing, func(have anyRoute) bool {
+		if have.protocol == Protocol {
+			return !have.isPrefixRoute()
+		}
+		return !s.isHostPrefixRoute(have.route)
+	})
+	return err == nil && !hasObstacle, err
 }
 
 // isHostPrefixRoute reports whether r, a route in the main table, leads directly to the subnet of
@@ -97,10 +96,8 @@ func (s *Snapshot) lacksPrefixRoute(a vipctl.Address, d *linkState) (bool, error
 	if !s.needsIPv6PrefixRoute(a, d) {
 		return false, nil
 	}
-	if err := s.loadRoutesAndRules(); err != nil {
-		return false, err
-	}
-	return !slices.Contains(s.routes, prefixRoute(d.Index, a.Prefix)), nil
+	exists, err := s.hasRoute(prefixRoute(d.Index, a.Prefix))
+	return !exists, err
 }
 
 // renewPrefixRoutes adds the routes that the IPv6 VIPs among addrs need, or renews their lifetime.
@@ -126,6 +123,9 @@ func (k *Kernel) renewPrefixRoutes(s *Snapshot, addrs []vipctl.Address, lifetime
 		if err != nil && !errors.Is(err, unix.EEXIST) && !errors.Is(err, unix.ENETDOWN) {
 			return fmt.Errorf("add the route to the subnet of %s: %w", requested[i], err)
 		}
+	}
+	for r := range seen {
+		k.tableOf(r.key).routes[r] = true
 	}
 	return nil
 }
@@ -166,6 +166,7 @@ func (k *Kernel) deletePrefixRoutes(s *Snapshot, removed []address) {
 	var b rtnetlink.Batch
 	for r := range unused {
 		r.appendRequest(&b, unix.RTM_DELROUTE, 0)
+		delete(k.tableOf(r.key).routes, r)
 	}
 	k.conn.Run(&b, false)
 }

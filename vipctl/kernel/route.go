@@ -79,19 +79,9 @@ func addrFamily(addr netip.Addr) byte {
 	return unix.AF_INET6
 }
 
-// routes returns the routes marked with Protocol.
-func (k *Kernel) routes() ([]route, error) {
-	body := make([]byte, unix.SizeofRtMsg)
-	body[5] = Protocol // filter in the kernel, where supported
-	return dump(k, "routes", rtnetlink.DumpRequest(unix.RTM_GETROUTE, body), parseRoute)
-}
-
-// isManagedRoute reports whether an entry of a route dump is marked with Protocol.
-func isManagedRoute(entry []byte) bool { return len(entry) >= unix.SizeofRtMsg && entry[5] == Protocol }
-
 // parseRoute is like parseAnyRoute, but ok is false if the route is not marked with Protocol.
 func parseRoute(entry []byte) (r route, ok bool) {
-	if !isManagedRoute(entry) {
+	if len(entry) < unix.SizeofRtMsg || entry[5] != Protocol {
 		return r, false
 	}
 	return parseAnyRoute(entry)
@@ -169,7 +159,23 @@ func (r route) appendRequest(b *rtnetlink.Batch, kind, flags uint16) {
 	}
 }
 
-func (r route) delete(k *Kernel) error { return r.request(k, unix.RTM_DELROUTE, 0) }
+// add adds the route. flags is 0 or NLM_F_EXCL. The caller must hold k.configMu.
+func (r route) add(k *Kernel, flags uint16) error {
+	err := r.request(k, unix.RTM_NEWROUTE, unix.NLM_F_CREATE|flags)
+	if mayHaveSucceeded(err) {
+		k.tableOf(r.key).routes[r] = true
+	}
+	return err
+}
+
+// delete deletes the route. The caller must hold k.configMu.
+func (r route) delete(k *Kernel) error {
+	err := r.request(k, unix.RTM_DELROUTE, 0)
+	if err == nil {
+		delete(k.tableOf(r.key).routes, r)
+	}
+	return err
+}
 
 // resolveRoute converts r to a kernel route, including its interface index. The caller must hold
 // k.configMu.
@@ -207,22 +213,24 @@ func (s *Snapshot) routeLinkIndex(r fsm.Route, addrs []vipctl.Address) (int, err
 	return s.k.linkIndex(link)
 }
 
-// hasRoute reports whether r exists with the right settings.
-func (s *Snapshot) hasRoute(r fsm.Route, addrs []vipctl.Address) bool {
-	want, err := s.resolveRoute(r, addrs)
-	return err == nil && slices.Contains(s.routes, want)
-}
-
-// findGroupRoutes returns the managed routes in all that were installed for r, with any settings.
-// Earlier releases installed every route under its configured key.
-func findGroupRoutes(all []route, r fsm.Route) (found []route) {
-	installed, configured := newRouteKey(r), configuredKey(r)
-	for _, have := range all {
-		if (have.key == installed || have.key == configured) && !have.isPrefixRoute() {
-			found = append(found, have)
+// findMissingRoutes returns those of routes that do not exist with the right settings. The caller
+// must hold k.configMu.
+func (s *Snapshot) findMissingRoutes(routes []fsm.Route, addrs []vipctl.Address) (missing []fsm.Route, err error) {
+	for _, r := range routes {
+		want, err := s.resolveRoute(r, addrs)
+		if err != nil {
+			missing = append(missing, r) // AddRoutes reports the error
+			continue
+		}
+		exists, err := s.hasRoute(want)
+		if err != nil {
+			return nil, err
+		}
+		if !exists {
+			missing = append(missing, r)
 		}
 	}
-	return found
+	return missing, nil
 }
 
 // AddRoutes adds routes in order. The call is all or nothing: on error, the routes that it added
@@ -246,24 +254,15 @@ func (k *Kernel) AddRoutes(routes []fsm.Route, addrs []vipctl.Address) error {
 	if err != nil {
 		return err
 	}
-	if s.routes, err = k.routes(); err != nil {
-		return err
-	}
+	reloaded := tableSet{}
 	var added []route
 	for _, r := range routes {
 		want, err := s.resolveRoute(r, addrs)
 		if err != nil {
 			return errors.Join(fmt.Errorf("route to %s: %w", r, err), deleteEntries(k, added))
 		}
-		if slices.Contains(s.routes, want) {
-			continue
-		}
-		// NLM_F_REPLACE could replace a prefix route with the same key instead.
-		if err := deleteEntries(k, findGroupRoutes(s.routes, r)); err != nil {
-			return errors.Join(err, deleteEntries(k, added))
-		}
-		err = s.addRoute(want)
-		if mayHaveSucceeded(err) {
+		isNew, err := s.ensureRoute(r, want, reloaded)
+		if isNew {
 			added = append(added, want)
 		}
 		if err != nil {
@@ -273,9 +272,41 @@ func (k *Kernel) AddRoutes(routes []fsm.Route, addrs []vipctl.Address) error {
 	return nil
 }
 
+// ensureRoute makes want the only route that is installed for r. isNew is true if the call may have
+// added the route.
+func (s *Snapshot) ensureRoute(r fsm.Route, want route, reloaded tableSet) (isNew bool, err error) {
+	table := s.k.tableOf(want.key)
+	if s.k.confirmRoute(want) {
+		table.routes[want] = true
+		return false, nil
+	}
+	// The kernel reports most leftovers of an earlier run as a conflict, but not those at the
+	// metric of an IPv6 prefix route.
+	if key := configuredKey(r); avoidPrefixMetrics(key) != key {
+		if err := s.refreshedTables.once(table, table.refresh); err != nil {
+			return false, err
+		}
+	}
+	if len(table.findGroupRoutes(r)) == 0 {
+		err := s.addRoute(want)
+		if !errors.Is(err, unix.EEXIST) {
+			return mayHaveSucceeded(err), err
+		}
+	}
+	if err := reloaded.once(table, table.reload); err != nil || table.routes[want] {
+		return false, err
+	}
+	// NLM_F_REPLACE could replace a prefix route with the same key instead.
+	if err := deleteEntries(s.k, table.findGroupRoutes(r)); err != nil {
+		return false, err
+	}
+	err = s.addRoute(want)
+	return mayHaveSucceeded(err), err
+}
+
 // addRoute adds r, unless the host has a route with the same key that is not a prefix route.
 func (s *Snapshot) addRoute(r route) error {
-	addErr := r.request(s.k, unix.RTM_NEWROUTE, unix.NLM_F_CREATE|unix.NLM_F_EXCL)
+	addErr := r.add(s.k, unix.NLM_F_EXCL)
 	if !errors.Is(addErr, unix.EEXIST) {
 		return addErr
 	}
@@ -283,7 +314,7 @@ func (s *Snapshot) addRoute(r route) error {
 	if !mayJoin {
 		return cmp.Or(err, addErr)
 	}
-	return r.request(s.k, unix.RTM_NEWROUTE, unix.NLM_F_CREATE)
+	return r.add(s.k, 0)
 }
 
 func routeError(r fsm.Route, err error) error {
@@ -305,18 +336,49 @@ func routeError(r fsm.Route, err error) error {
 	return fmt.Errorf("add the route to %s: %s%w", r, hint, err)
 }
 
-// RemoveRoutes removes routes in reverse order. It returns nil only after a new dump confirms that
-// all of them are gone. It touches only routes marked with Protocol, and a nonexistent route is not
-// an error.
+// RemoveRoutes removes routes in reverse order. It returns nil only after the kernel has confirmed
+// each deletion, or a dump has shown that the route is gone. It touches only routes marked with
+// Protocol, and a nonexistent route is not an error.
 func (k *Kernel) RemoveRoutes(routes []fsm.Route) error {
-	if len(routes) == 0 {
+	k.configMu.Lock()
+	defer k.configMu.Unlock()
+	refreshed := tableSet{}
+	var errs []error
+	for _, r := range slices.Backward(routes) {
+		errs = append(errs, k.removeRoute(r, refreshed))
+	}
+	return joinErrors(errs)
+}
+
+// removeRoute removes the routes that were installed for r. The caller must hold k.configMu.
+func (k *Kernel) removeRoute(r fsm.Route, refreshed tableSet) error {
+	table := k.tableOf(newRouteKey(r))
+	if len(table.findGroupRoutes(r)) == 0 { // an earlier run may have left the route
+		if err := refreshed.once(table, table.refresh); err != nil {
+			return err
+		}
+	}
+	if k.tryDeleteRoutes(table.findGroupRoutes(r)) {
 		return nil
 	}
-	return deleteUntilGone(k, func() (found []route, err error) {
-		have, err := k.routes()
-		for _, r := range routes {
-			found = append(found, findGroupRoutes(have, r)...)
-		}
-		return found, err
+	return deleteUntilGone(k, func() ([]route, error) {
+		err := table.reload()
+		return table.findGroupRoutes(r), err
 	})
+}
+
+// tryDeleteRoutes deletes routes that are expected to exist, and returns false as soon as one does
+// not. The caller must hold k.configMu.
+func (k *Kernel) tryDeleteRoutes(routes []route) bool {
+	for _, r := range routes {
+		// In an IPv4 deletion, the metric 0 matches any metric. If r were gone, the request would
+		// delete the route of another group.
+		if r.key.metric == 0 && !k.confirmRoute(r) {
+			return false
+		}
+		if err := r.delete(k); err != nil {
+			return false
+		}
+	}
+	return true
 }

@@ -24,13 +24,14 @@ var (
 // managedEntries returns the routes and rules that are marked with Protocol.
 func managedEntries(t *testing.T, k *Kernel) (routes []fsm.Route, rules []fsm.Rule) {
 	t.Helper()
-	v := snapshot(t, k)
-	links, err := k.Links()
-	must.Do(t, errors.Join(err, v.loadRoutesAndRules()))
-	for _, r := range v.routes {
+	links, linkErr := k.Links()
+	allRoutes, routeErr := dump(k, "routes", tableID{}.dumpRequest(Protocol), parseRoute)
+	allRules, ruleErr := k.summarizeRules()
+	must.Do(t, errors.Join(linkErr, routeErr, ruleErr))
+	for _, r := range allRoutes {
 		routes = append(routes, r.toFSM(links[r.device].Name))
 	}
-	for _, r := range v.rules {
+	for _, r := range allRules.managed {
 		rules = append(rules, ruleToFSM(r))
 	}
 	return routes, rules

@@ -88,12 +88,21 @@ func (r rule) String() string {
 	return s
 }
 
-// rules returns the rules marked with Protocol.
-func (k *Kernel) rules() (managed []rule, err error) {
+// A ruleSummary holds what quorate needs to know about the host's rules. Linux cannot look up a
+// single rule.
+type ruleSummary struct {
+	managed []rule         // the rules marked with Protocol
+	sources []netip.Prefix // of all rules that select by source address
+}
+
+func (k *Kernel) summarizeRules() (s ruleSummary, err error) {
 	all, err := rtnetlink.Dump("rules", func() ([]netlink.Rule, error) { return k.nl.RuleList(netlink.FAMILY_ALL) })
 	for _, r := range all {
+		if r.Src != nil {
+			s.sources = append(s.sources, rtnetlink.PrefixOf(r.Src))
+		}
 		if r.Protocol == Protocol {
-			managed = append(managed, rule{
+			s.managed = append(s.managed, rule{
 				family:   byte(r.Family),
 				from:     rtnetlink.PrefixOf(r.Src),
 				to:       rtnetlink.PrefixOf(r.Dst),
@@ -104,7 +113,23 @@ func (k *Kernel) rules() (managed []rule, err error) {
 			})
 		}
 	}
-	return managed, err
+	return s, err
+}
+
+// rules returns the rules marked with Protocol. The caller must not modify the result.
+func (k *Kernel) rules() ([]rule, error) {
+	s, err := k.ruleCache.get(k, k.summarizeRules)
+	return s.managed, err
+}
+
+// RuleSources returns the source prefixes of all policy routing rules that have one. The caller must
+// not modify the result.
+func (k *Kernel) RuleSources() ([]netip.Prefix, error) {
+	s, err := k.ruleCache.get(k, k.summarizeRules)
+	if errors.Is(err, unix.EOPNOTSUPP) {
+		return nil, nil // a kernel without policy routing has no rules
+	}
+	return s.sources, err
 }
 
 // toNetlink converts the rule to a netlink.Rule marked with Protocol.
@@ -132,10 +157,27 @@ func toIPNet(p netip.Prefix) *net.IPNet {
 
 func (r rule) delete(k *Kernel) error { return k.nl.RuleDel(r.toNetlink()) }
 
-// missingRules returns the kernel rules for r that do not exist yet.
-func (s *Snapshot) missingRules(r fsm.Rule) (missing []rule) {
+// findMissingRules returns those of rules that are not completely installed.
+func (k *Kernel) findMissingRules(rules []fsm.Rule) (missing []fsm.Rule, err error) {
+	if len(rules) == 0 {
+		return nil, nil
+	}
+	have, err := k.rules()
+	if err != nil {
+		return nil, err
+	}
+	for _, r := range rules {
+		if len(missingRules(have, r)) > 0 {
+			missing = append(missing, r)
+		}
+	}
+	return missing, nil
+}
+
+// missingRules returns the kernel rules for r that are not in have.
+func missingRules(have []rule, r fsm.Rule) (missing []rule) {
 	for _, want := range kernelRules(r) {
-		if !slices.ContainsFunc(s.rules, want.matches) {
+		if !slices.ContainsFunc(have, want.matches) {
 			missing = append(missing, want)
 		}
 	}
@@ -156,13 +198,12 @@ func (k *Kernel) AddRules(rules []fsm.Rule) error {
 	if err != nil {
 		return err
 	}
-	s := &Snapshot{k: k, rules: have}
 	var added []rule
 	for _, r := range rules {
 		if err := checkRule(r, math.MaxInt); err != nil {
 			return errors.Join(ruleError(kernelRules(r)[0], err), deleteEntries(k, added))
 		}
-		for _, want := range s.missingRules(r) {
+		for _, want := range missingRules(have, r) {
 			err := k.nl.RuleAdd(want.toNetlink())
 			anyFamily := !r.From.IsValid() && !r.To.IsValid()
 			if isFamilyUnsupported(err) && want.family == unix.AF_INET6 && anyFamily {
@@ -208,8 +249,10 @@ func (k *Kernel) RemoveRules(rules []fsm.Rule) error {
 	if len(rules) == 0 {
 		return nil
 	}
+	k.configMu.Lock()
+	defer k.configMu.Unlock()
 	return deleteUntilGone(k, func() ([]rule, error) {
 		have, err := k.rules()
-		return slices.DeleteFunc(have, func(r rule) bool { return !r.matchesAny(rules) }), err
+		return slices.DeleteFunc(slices.Clone(have), func(r rule) bool { return !r.matchesAny(rules) }), err
 	})
 }

@@ -14,9 +14,9 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// A Snapshot holds the host's addresses at one moment, so that one dump can serve all groups. The
-// routes and rules marked with Protocol are loaded on first use. A Snapshot is not safe for
-// concurrent use, and should not be used for more than about a second.
+// A Snapshot holds the host's addresses at one moment, so that one dump can serve all groups.
+// Interfaces and routes are looked up on first use. A Snapshot is not safe for concurrent use, and
+// should not be used for more than about a second.
 type Snapshot struct {
 	k                *Kernel
 	addresses        []address
@@ -27,10 +27,8 @@ type Snapshot struct {
 	linkLocal        map[netip.Addr][]string       // loaded lazily by isOnOtherLink
 	foundOnOtherLink bool                          // see SawVIPOnNonClusterLink
 	linkStates       map[string]*linkState         // cache of lookupLink, by name
-	routes           []route
-	rules            []rule
-	routesLoaded     bool
-	links            map[int]LinkInfo
+	confirmedRoutes  map[route]bool                // cache of Kernel.confirmRoute
+	refreshedTables  tableSet
 	hostAddrCache    []address // cache of hostAddrs
 }
 
@@ -40,7 +38,26 @@ func (k *Kernel) Snapshot() (*Snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Snapshot{k: k, addresses: all, hasMarks: k.supportsMarks(all)}, nil
+	return k.newSnapshot(all), nil
+}
+
+func (k *Kernel) newSnapshot(all []address) *Snapshot {
+	return &Snapshot{
+		k:               k,
+		addresses:       all,
+		hasMarks:        k.supportsMarks(all),
+		confirmedRoutes: map[route]bool{},
+		refreshedTables: tableSet{},
+	}
+}
+
+// All yields the interface index and the prefix of each address.
+func (s *Snapshot) All(yield func(int, netip.Prefix) bool) {
+	for _, a := range s.addresses {
+		if !yield(a.index, a.prefix) {
+			return
+		}
+	}
 }
 
 // positions returns the positions in s.addresses of all entries for addr, on any interface and with
@@ -63,21 +80,6 @@ func (s *Snapshot) entriesOn(index int, addr netip.Addr) (entries []address) {
 		}
 	}
 	return entries
-}
-
-// loadRoutesAndRules loads the routes and rules marked with Protocol, once per Snapshot.
-func (s *Snapshot) loadRoutesAndRules() (err error) {
-	if s.routesLoaded {
-		return nil
-	}
-	if s.routes, err = s.k.routes(); err != nil {
-		return err
-	}
-	if s.rules, err = s.k.rules(); err != nil {
-		return err
-	}
-	s.routesLoaded = true
-	return nil
 }
 
 // A linkState describes an interface that has VIPs or is about to get some.
@@ -194,21 +196,12 @@ func (s *Snapshot) FindMissing(addrs []vipctl.Address, routes []fsm.Route, rules
 			d.Addresses = append(d.Addresses, a)
 		}
 	}
-	if len(routes) == 0 && len(rules) == 0 {
-		return d, nil
-	}
-	if err := s.loadRoutesAndRules(); err != nil {
+	var err error
+	if d.Routes, err = s.findMissingRoutes(routes, addrs); err != nil {
 		return MissingResources{}, err
 	}
-	for _, r := range routes {
-		if !s.hasRoute(r, addrs) {
-			d.Routes = append(d.Routes, r)
-		}
-	}
-	for _, r := range rules {
-		if len(s.missingRules(r)) > 0 {
-			d.Rules = append(d.Rules, r)
-		}
+	if d.Rules, err = s.k.findMissingRules(rules); err != nil {
+		return MissingResources{}, err
 	}
 	return d, nil
 }

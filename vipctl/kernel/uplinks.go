@@ -25,11 +25,12 @@ type Uplink struct {
 // have an address in the network of one of the vips. The host is allowed to reply to its own
 // containers from a VIP, because no other host sees that traffic.
 func (k *Kernel) Uplinks(vips []netip.Addr, names []string) ([]Uplink, error) {
-	list, err := rtnetlink.Dump("devices", k.nl.LinkList)
+	k.deviceCache.invalidate() // the fence does not rely on notifications
+	list, err := k.CachedDevices()
 	if err != nil {
 		return nil, err
 	}
-	s, err := k.Snapshot()
+	s, err := k.CachedSnapshot()
 	if err != nil {
 		return nil, err
 	}

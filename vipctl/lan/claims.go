@@ -113,14 +113,14 @@ type ownMACs struct {
 // that address comes from another router.
 func (o *ownMACs) contains(mac net.HardwareAddr) (bool, error) {
 	if o.known == nil || time.Since(o.loadedAt) > ownMACsTTL {
-		links, err := o.kernel.Links()
+		links, err := o.kernel.CachedDevices()
 		if err != nil {
 			return false, err
 		}
 		o.known = map[string]bool{}
 		o.loadedAt = time.Now()
-		for _, l := range links {
-			if l.VirtualOn == 0 {
+		for _, link := range links {
+			if l := kernel.InfoOf(link.Attrs()); l.VirtualOn == 0 {
 				o.known[string(l.MAC)] = true
 			}
 		}

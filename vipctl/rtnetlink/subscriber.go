@@ -142,11 +142,24 @@ type subscription struct {
 
 // subscribe opens a subscription in the calling thread's network namespace.
 func subscribe(groups []uint, filter []bpf.Instruction) (*subscription, error) {
-	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, unix.NETLINK_ROUTE)
+	fd, err := openMulticastSocket(groups, filter)
 	if err != nil {
 		return nil, err
 	}
 	s := &subscription{file: os.NewFile(uintptr(fd), "netlink"), buf: make([]byte, receiveBufferSize)}
+	if s.raw, err = s.file.SyscallConn(); err != nil {
+		return nil, errors.Join(err, s.file.Close())
+	}
+	return s, nil
+}
+
+// openMulticastSocket opens a nonblocking socket that receives the notifications of the given groups.
+// filter may be nil.
+func openMulticastSocket(groups []uint, filter []bpf.Instruction) (fd int, err error) {
+	fd, err = unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, unix.NETLINK_ROUTE)
+	if err != nil {
+		return -1, err
+	}
 	err = GrowReceiveBuffer(fd)
 	if err == nil && filter != nil {
 		err = AttachSocketFilter(fd, filter)
@@ -158,13 +171,10 @@ func subscribe(groups []uint, filter []bpf.Instruction) (*subscription, error) {
 		}
 		err = unix.Bind(fd, to)
 	}
-	if err == nil {
-		s.raw, err = s.file.SyscallConn()
-	}
 	if err != nil {
-		return nil, errors.Join(err, s.file.Close())
+		return -1, errors.Join(err, unix.Close(fd))
 	}
-	return s, nil
+	return fd, nil
 }
 
 // receive returns the next messages from the kernel. It ignores messages from other senders.

@@ -88,22 +88,21 @@ func (ds *Devices) originalSettings(parent kernel.LinkInfo, all []installedDevic
 // restoreParent restores the parent's original settings, except those that another program has
 // changed in the meantime.
 func (ds *Devices) restoreParent(m installedDevice) error {
-	links, err := ds.kernel.Links()
+	parent, err := ds.kernel.LinkName(m.VirtualOn)
+	if errors.Is(err, kernel.ErrNoLink) {
+		return nil
+	}
 	if err != nil {
 		return err
-	}
-	parent, ok := links[m.VirtualOn]
-	if !ok {
-		return nil
 	}
 	var errs []error
 	for _, s := range []struct{ name, applied, before string }{
 		{"arp_ignore", arpIgnoreOthers, m.original.arpIgnore},
 		{"arp_announce", arpAnnounceOwn, m.original.arpAnnounce},
 	} {
-		have, err := ds.kernel.Sysctl("ipv4", parent.Name, s.name)
+		have, err := ds.kernel.Sysctl("ipv4", parent, s.name)
 		if err == nil && s.before != "" && have == s.applied {
-			err = ds.setSysctl("ipv4", parent.Name, s.name, s.before)
+			err = ds.setSysctl("ipv4", parent, s.name, s.before)
 		}
 		errs = append(errs, err)
 	}

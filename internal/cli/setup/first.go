@@ -20,7 +20,6 @@ import (
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/config/values"
 	"github.com/quorate/quorate/internal/util/humanize"
-	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
 // Answers holds the settings for a new cluster as the user entered them, in flags or at prompts.
@@ -191,18 +190,16 @@ type LocalAddr struct {
 // It prefers the interface of the default route, then IPv4 to IPv6, and then private to public
 // addresses.
 func LocalAddrs(links []config.Link) ([]LocalAddr, error) {
-	routes, err := rtnetlink.Dump("this host's routes", func() ([]netlink.Route, error) {
-		return netlink.RouteList(nil, netlink.FAMILY_ALL)
-	})
-	if err != nil {
-		return nil, err
-	}
 	defaultIndex := -1 // the interface index of the default route
-	for _, r := range routes {
+	err := netlink.RouteListFilteredIter(netlink.FAMILY_ALL, nil, 0, func(r netlink.Route) (more bool) {
 		if r.Dst == nil || r.Dst.IP.IsUnspecified() {
 			defaultIndex = r.LinkIndex
-			break
 		}
+		return defaultIndex < 0
+	})
+	// A router's table changes all the time, and the result only orders the addresses.
+	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
+		return nil, fmt.Errorf("list this host's routes: %w", err)
 	}
 	defaultInterface := ""
 	if l, err := netlink.LinkByIndex(defaultIndex); err == nil {

@@ -2,7 +2,6 @@ package collect
 
 import (
 	"net/netip"
-	"slices"
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
@@ -16,19 +15,11 @@ var (
 
 // otherDefaultRoute returns the name of an interface other than l through which this host would
 // reply to a remote client of one of the vips, or "" if there is none or that cannot be determined.
-func otherDefaultRoute(vips []netip.Addr, l netlink.Link) string {
-	if len(vips) == 0 {
-		return ""
-	}
-	f, err := newReturnPathFinder(l)
-	if err != nil {
-		return ""
-	}
+func (h *hostView) otherDefaultRoute(vips []netip.Addr, l netlink.Link) string {
 	checked := map[netip.Addr]bool{}
 	for _, vip := range vips {
 		// A rule for the VIP usually exists to route it through its own interface.
-		if vip.IsLinkLocalUnicast() ||
-			slices.ContainsFunc(f.ruleSources, func(p netip.Prefix) bool { return p.Contains(vip) }) {
+		if vip.IsLinkLocalUnicast() || anyContains(h.ruleSources, vip) {
 			continue
 		}
 		client := remoteClient4

@@ -21,7 +21,7 @@ func TestOtherDefaultRoute(t *testing.T) {
 	} {
 		h.Run(t, func() error {
 			err := runIP(step.command)
-			if got := DescribeInterfaces([]InterfaceUse{use}, nil)[0].DefaultRouteVia; got != step.want {
+			if got := describeInterfaces(t, []InterfaceUse{use})[0].DefaultRouteVia; got != step.want {
 				t.Errorf("after `ip %s`, DescribeInterfaces() has DefaultRouteVia = %q, want %q",
 					step.command, got, step.want)
 			}

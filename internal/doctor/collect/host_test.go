@@ -14,6 +14,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/doctor"
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/vipctl/kernel"
 )
 
 // TestGather gathers the facts about the test machine, which must support the fence.
@@ -105,10 +106,10 @@ func TestInterfaceUses(t *testing.T) {
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("InterfaceUses() = %+v\nwant %+v", got, want)
 	}
-	if d := DescribeInterfaces(got[3:], nil); d[0].Index != 0 {
+	if d := describeInterfaces(t, got[3:]); d[0].Index != 0 {
 		t.Errorf("DescribeInterfaces(missing interface) = %+v, want index 0", d)
 	}
-	if d := DescribeInterfaces([]InterfaceUse{{Interface: "lo"}}, nil); d[0].Index != 1 || d[0].MTU == 0 ||
+	if d := describeInterfaces(t, []InterfaceUse{{Interface: "lo"}}); d[0].Index != 1 || d[0].MTU == 0 ||
 		d[0].Sysctls == nil {
 		t.Errorf("DescribeInterfaces(lo) = %+v, want index 1, an MTU and sysctls", d)
 	}
@@ -130,4 +131,12 @@ func TestRouteMTU(t *testing.T) {
 	if got := RouteMTU(netip.MustParseAddrPort("127.0.0.1:7950")); got < 1500 {
 		t.Errorf("RouteMTU(loopback) = %d, want at least 1500", got)
 	}
+}
+
+// describeInterfaces calls DescribeInterfaces in the calling thread's network namespace.
+func describeInterfaces(t *testing.T, uses []InterfaceUse) []doctor.Interface {
+	t.Helper()
+	k := must.Get(kernel.Open())(t)
+	defer k.Close()
+	return DescribeInterfaces(k, uses, nil)
 }

@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/vishvananda/netlink"
@@ -17,7 +18,6 @@ import (
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/vipctl"
 	"github.com/quorate/quorate/vipctl/kernel"
-	"github.com/quorate/quorate/vipctl/rtnetlink"
 	"github.com/quorate/quorate/vipctl/traffic"
 )
 
@@ -42,7 +42,7 @@ func AddInterfaces(f *doctor.Facts, doc fsm.Document, k *kernel.Kernel) {
 	if err != nil {
 		f.Skipped = append(f.Skipped, doctor.SkippedCheck{ID: finding.Queue, Reason: err.Error()})
 	}
-	f.Interfaces = DescribeInterfaces(InterfaceUses(doc, NewInterfaceResolver(k)), delays)
+	f.Interfaces = DescribeInterfaces(k, InterfaceUses(doc, NewInterfaceResolver(k)), delays)
 	addCoalescingNICs(f, k, offload.CoalescingNICs)
 }
 
@@ -67,9 +67,15 @@ func addCoalescingNICs(f *doctor.Facts, k *kernel.Kernel, find func(*kernel.Kern
 
 // DescribeInterfaces reads the link state and sysctls of the given interfaces. delays holds the
 // maximum queueing delay by interface name and need not cover all of them.
-func DescribeInterfaces(uses []InterfaceUse, delays map[string]vipctl.EgressQueueDelay) []doctor.Interface {
+func DescribeInterfaces(
+	k *kernel.Kernel, uses []InterfaceUse, delays map[string]vipctl.EgressQueueDelay,
+) []doctor.Interface {
 	var out []doctor.Interface
-	subnets := readSubnetMap(uses)
+	host, hostErr := readHostView(k)
+	var subnets subnetMap
+	if hostErr == nil {
+		subnets = newSubnetMap(host, uses)
+	}
 	for _, u := range uses {
 		d := doctor.Interface{
 			Name:     u.Interface,
@@ -88,15 +94,10 @@ func DescribeInterfaces(uses []InterfaceUse, delays map[string]vipctl.EgressQueu
 			d.Carrier = a.RawFlags&unix.IFF_LOWER_UP != 0
 			d.NoARP = a.RawFlags&unix.IFF_NOARP != 0
 			d.Sysctls = effectiveSysctls(a.Name) // u.Interface may be an alternative name
-			d.OffSubnet = offSubnetVIPs(u, l)
-			d.Misrouted, d.ReturnPath = misroutedVIPs(u, l)
-			d.Misplaced = subnets.misplacedVIPs(u.Prefixes, l)
 			d.KeepsConnections = len(u.Keeping) > 0
-			d.DefaultRouteVia = otherDefaultRoute(u.Keeping, l)
-			// Check only strict rp_filter. Skip virtual MAC interfaces, which have their own
-			// setting.
-			if d.Sysctls["rp_filter"] == 1 && !u.VMAC {
-				d.RPFiltered = rpFilteredVIPs(u, l, d.OffSubnet)
+			if hostErr == nil { // otherwise the addresses or rules are unknown, so report nothing
+				host.describeRouting(&d, u, l)
+				d.Misplaced = subnets.misplacedVIPs(u.Prefixes, l)
 			}
 			if w := delays[u.Interface]; w.For > 0 {
 				d.QueueDelayMS = float64(w.For) / float64(time.Millisecond)
@@ -108,23 +109,24 @@ func DescribeInterfaces(uses []InterfaceUse, delays map[string]vipctl.EgressQueu
 	return out
 }
 
+// describeRouting sets the fields of d that tell how the host routes the traffic of the VIPs on l.
+func (h *hostView) describeRouting(d *doctor.Interface, u InterfaceUse, l netlink.Link) {
+	d.OffSubnet = h.offSubnetVIPs(u, l)
+	d.Misrouted, d.ReturnPath = h.misroutedVIPs(u, l)
+	d.DefaultRouteVia = h.otherDefaultRoute(u.Keeping, l)
+	// Check only strict rp_filter. Skip virtual MAC interfaces, which have their own setting.
+	if d.Sysctls["rp_filter"] == 1 && !u.VMAC {
+		d.RPFiltered = h.rpFilteredVIPs(u, l, d.OffSubnet)
+	}
+}
+
 // offSubnetVIPs returns the /32 VIPs that are in none of the host's subnets on the interface. With
 // a virtual MAC address that is all of them, because a virtual MAC interface has no subnets other
 // than those of its VIPs.
-func offSubnetVIPs(u InterfaceUse, l netlink.Link) (out []string) {
-	if len(u.Slash32) == 0 {
-		return nil
-	}
-	networks, err := listAddrs(l, netlink.FAMILY_V4)
-	if err != nil {
-		return nil // the host's subnets are unknown, so report nothing
-	}
-	networks = slices.DeleteFunc(networks, func(n netlink.Addr) bool {
-		ones, bits := n.Mask.Size()
-		return ones == bits
-	})
+func (h *hostView) offSubnetVIPs(u InterfaceUse, l netlink.Link) (out []string) {
+	subnets := h.subnetsOn(l)
 	for _, a := range u.Slash32 {
-		if u.VMAC || !slices.ContainsFunc(networks, func(n netlink.Addr) bool { return n.Contains(a.AsSlice()) }) {
+		if u.VMAC || !anyContains(subnets, a) {
 			out = append(out, a.String())
 		}
 	}
@@ -134,46 +136,56 @@ func offSubnetVIPs(u InterfaceUse, l netlink.Link) (out []string) {
 // rpFilteredVIPs returns the IPv4 VIPs for which the kernel drops client packets that arrive on the
 // interface. It uses route lookups, so nothing is sent. If the node does not hold a VIP, it looks
 // up the broadcast address instead, to which the kernel applies the same source validation.
-func rpFilteredVIPs(u InterfaceUse, l netlink.Link, offSubnet []string) (out []string) {
-	all, err := listAddrs(nil, netlink.FAMILY_V4)
-	routes, rerr := rtnetlink.Dump("routes", func() ([]netlink.Route, error) {
-		return netlink.RouteList(l, netlink.FAMILY_V4)
-	})
-	if err != nil || rerr != nil {
-		return nil // the addresses or routes are unknown, so report nothing
-	}
+func (h *hostView) rpFilteredVIPs(u InterfaceUse, l netlink.Link, offSubnet []string) (out []string) {
+	mayHaveRoutes := sync.OnceValue(func() bool { return h.mayHaveIPv4Routes(l) })
 	for _, a := range u.VIPs {
-		ip := net.IP(a.AsSlice())
 		to := net.IPv4bcast
-		if slices.ContainsFunc(all, func(n netlink.Addr) bool { return n.IP.Equal(ip) }) {
-			to = ip
+		if h.local[a] {
+			to = a.AsSlice()
 		} else if slices.Contains(u.WithRoutes, a) {
 			continue // the group will install its own return route
 		}
 		isOffSubnet := slices.Contains(offSubnet, a.String())
-		onSubnet := slices.ContainsFunc(all, func(n netlink.Addr) bool {
-			return n.LinkIndex == l.Attrs().Index && n.Contains(ip)
-		})
-		// Skip the VIP if its clients come through other routes, or are in a subnet that the VIP
-		// itself will add.
-		usesOtherRoutes := isOffSubnet && len(routes) > 0
-		addsOwnSubnet := !isOffSubnet && !onSubnet
-		if !a.Is4() || usesOtherRoutes || addsOwnSubnet {
+		addsOwnSubnet := !isOffSubnet && !anyContains(h.prefixes[l.Attrs().Index], a)
+		if !a.Is4() || addsOwnSubnet {
 			continue
 		}
-		// Test whether the kernel would drop packets from clients near the VIP. Try three client
-		// addresses, because a single one might belong to this host.
-		drops := func(bit byte) bool {
-			from := slices.Clone(ip)
-			from[3] ^= bit
-			_, err := netlink.RouteGetWithOptions(to, &netlink.RouteGetOptions{Iif: l.Attrs().Name, SrcAddr: from})
-			return errors.Is(err, unix.EINVAL) || errors.Is(err, unix.EXDEV)
+		if isOffSubnet && mayHaveRoutes() {
+			continue // the clients come through other routes
 		}
-		if drops(2) && drops(4) && drops(8) {
+		if dropsClientsNear(a, to, l) {
 			out = append(out, a.String())
 		}
 	}
 	return out
+}
+
+// mayHaveIPv4Routes returns false only if the host is known to have no IPv4 route through l.
+func (h *hostView) mayHaveIPv4Routes(l netlink.Link) bool {
+	// The route to a subnet of l usually settles the question without a walk of the table.
+	for _, p := range h.subnetsOn(l) {
+		other := p.Masked().Addr()
+		if other == p.Addr() { // as in a /31
+			other = other.Next()
+		}
+		if index, _ := h.kernel.RouteInterface(other); other.Is4() && index == l.Attrs().Index {
+			return true
+		}
+	}
+	found, err := h.kernel.HasIPv4Route(l.Attrs().Index)
+	return found || err != nil
+}
+
+// dropsClientsNear reports whether the kernel would drop packets to dst that arrive on l from clients
+// near the IPv4 address vip. It tries three clients, because a single one might be this host.
+func dropsClientsNear(vip netip.Addr, dst net.IP, l netlink.Link) bool {
+	drops := func(bit byte) bool {
+		from := vip.AsSlice()
+		from[3] ^= bit
+		_, err := netlink.RouteGetWithOptions(dst, &netlink.RouteGetOptions{Iif: l.Attrs().Name, SrcAddr: from})
+		return errors.Is(err, unix.EINVAL) || errors.Is(err, unix.EXDEV)
+	}
+	return drops(2) && drops(4) && drops(8)
 }
 
 // usableEthernetMAC returns the interface's MAC address and reports whether the interface can

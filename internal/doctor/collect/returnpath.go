@@ -2,14 +2,11 @@ package collect
 
 import (
 	"errors"
-	"net"
 	"net/netip"
 	"slices"
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
-
-	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
 // A returnPathFinder detects routes that keep replies from reaching the clients in a VIP's subnet,
@@ -18,13 +15,11 @@ import (
 // It reports only routes into a tunnel and routes that discard packets. A route through another
 // Ethernet interface or a gateway may well reach the clients.
 type returnPathFinder struct {
-	link  netlink.Link
-	local map[netip.Addr]bool // all addresses of this host
+	*hostView
+	link netlink.Link
 	// The addresses on link, with their prefix lengths.
 	subnets []netip.Prefix
-	// The source prefixes of all routing rules that select by source address.
-	ruleSources []netip.Prefix
-	cache       map[returnPathKey]string
+	cache   map[returnPathKey]string
 }
 
 // A returnPathKey identifies the VIPs that share a return path. source is set only if a routing
@@ -36,15 +31,13 @@ type returnPathKey struct {
 
 // misroutedVIPs returns the VIPs on the interface whose replies do not reach the LAN, and a
 // description of where the replies of the first one go.
-func misroutedVIPs(u InterfaceUse, l netlink.Link) (vips []string, where string) {
+func (h *hostView) misroutedVIPs(u InterfaceUse, l netlink.Link) (vips []string, where string) {
 	// A VIP on a tunnel has no LAN, and an interface in a VRF does not use the default rules.
 	if !isEthernet(l) || l.Attrs().MasterIndex != 0 {
 		return nil, ""
 	}
-	f, err := newReturnPathFinder(l)
-	if err != nil {
-		return nil, "" // the addresses or rules are unknown, so report nothing
-	}
+	subnets := slices.DeleteFunc(h.subnetsOn(l), func(p netip.Prefix) bool { return p.Addr().IsLinkLocalUnicast() })
+	f := &returnPathFinder{hostView: h, link: l, subnets: subnets, cache: map[returnPathKey]string{}}
 	for _, vip := range u.VIPs {
 		if !f.local[vip] && slices.Contains(u.WithRoutes, vip) {
 			continue // the group will install its own return route
@@ -60,39 +53,6 @@ func misroutedVIPs(u InterfaceUse, l netlink.Link) (vips []string, where string)
 }
 
 func isEthernet(l netlink.Link) bool { return l.Attrs().EncapType == "ether" }
-
-func newReturnPathFinder(l netlink.Link) (*returnPathFinder, error) {
-	addrs, err := listAddrs(nil, netlink.FAMILY_ALL)
-	if err != nil {
-		return nil, err
-	}
-	rules, err := rtnetlink.Dump("rules", func() ([]netlink.Rule, error) {
-		return netlink.RuleList(netlink.FAMILY_ALL)
-	})
-	if err != nil && !errors.Is(err, unix.EOPNOTSUPP) { // a kernel without policy routing has no rules
-		return nil, err
-	}
-	f := &returnPathFinder{link: l, local: map[netip.Addr]bool{}, cache: map[returnPathKey]string{}}
-	for _, a := range addrs {
-		p := toPrefix(a.IPNet)
-		f.local[p.Addr()] = true
-		if a.LinkIndex == l.Attrs().Index && !p.IsSingleIP() && !p.Addr().IsLinkLocalUnicast() {
-			f.subnets = append(f.subnets, p)
-		}
-	}
-	for _, r := range rules {
-		if r.Src != nil {
-			f.ruleSources = append(f.ruleSources, toPrefix(r.Src))
-		}
-	}
-	return f, nil
-}
-
-func toPrefix(n *net.IPNet) netip.Prefix {
-	addr, _ := netip.AddrFromSlice(n.IP)
-	bits, _ := n.Mask.Size()
-	return netip.PrefixFrom(addr.Unmap(), bits)
-}
 
 // check returns where replies from vip go instead of to its subnet, or "" if they are routed
 // correctly or that cannot be determined.
@@ -112,7 +72,7 @@ func (f *returnPathFinder) check(vip netip.Addr) string {
 			return ""
 		}
 	}
-	if slices.ContainsFunc(f.ruleSources, func(p netip.Prefix) bool { return p.Contains(source) }) {
+	if anyContains(f.ruleSources, source) {
 		key.source = source
 	}
 	problem, cached := f.cache[key]

@@ -49,7 +49,7 @@ func TestMisroutedVIPs(t *testing.T) {
 			use := InterfaceUse{Interface: "eth1", VIPs: []netip.Addr{netip.MustParsePrefix(tt.vip).Addr()}}
 			check := func(role, want string) {
 				h.Run(t, func() error {
-					got := DescribeInterfaces([]InterfaceUse{use}, nil)[0]
+					got := describeInterfaces(t, []InterfaceUse{use})[0]
 					if got.ReturnPath != want || (len(got.Misrouted) == 1) != (want != "") {
 						t.Errorf("as the %s, DescribeInterfaces() has Misrouted = %q, ReturnPath = %q; "+
 							"want ReturnPath %q, and the VIP misrouted unless that is empty",

@@ -60,7 +60,7 @@ func TestRPFilteredVIPs(t *testing.T) {
 					h.AddAddr(t, "eth1", c.address)
 				}
 				h.Run(t, func() error {
-					got := DescribeInterfaces([]InterfaceUse{u}, nil)[0].RPFiltered
+					got := describeInterfaces(t, []InterfaceUse{u})[0].RPFiltered
 					if slices.Contains(got, p.Addr().String()) != c.want {
 						t.Errorf("with the VIP installed = %v, RPFiltered = %q, want the VIP listed = %v", hasVIP, got, c.want)
 					}

@@ -19,7 +19,7 @@ type InterfaceResolver func(fsm.Group, netip.Addr) string
 // NewInterfaceResolver returns a resolver backed by a single snapshot of the kernel's state,
 // because it may be called for thousands of VIPs.
 func NewInterfaceResolver(k *kernel.Kernel) InterfaceResolver {
-	v, err := k.Snapshot()
+	v, err := k.CachedSnapshot()
 	return func(g fsm.Group, a netip.Addr) string {
 		name := g.InterfaceOf(a)
 		if name == "" && err == nil {

@@ -1,6 +1,7 @@
 package collect
 
 import (
+	"maps"
 	"net/netip"
 	"slices"
 
@@ -8,49 +9,42 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/internal/doctor"
-	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
 // A subnetMap finds VIPs that are configured on one interface but belong to the LAN of another.
 // Linux answers ARP for such a VIP on both, so the mistake shows only in a takeover, which is
 // announced on the wrong LAN.
 type subnetMap struct {
-	links map[int]netlink.Link // by index
 	// own has the host's addresses by interface index, without VIPs and link-local addresses. An
 	// owner and a standby therefore get the same result.
 	own map[int][]netip.Prefix
-	// lans lists the Ethernet interfaces that are running and have addresses in own.
-	lans []netlink.Link
 }
 
-// readSubnetMap reads the host's interfaces and addresses. If that fails, the map finds nothing.
-func readSubnetMap(uses []InterfaceUse) subnetMap {
-	links, linkErr := rtnetlink.Dump("interfaces", netlink.LinkList)
-	addrs, addrErr := listAddrs(nil, netlink.FAMILY_ALL)
-	if linkErr != nil || addrErr != nil {
-		return subnetMap{}
-	}
+func newSubnetMap(host *hostView, uses []InterfaceUse) subnetMap {
 	isVIP := map[netip.Addr]bool{}
 	for _, u := range uses {
 		for _, vip := range u.VIPs {
 			isVIP[vip] = true
 		}
 	}
-	m := subnetMap{links: map[int]netlink.Link{}, own: map[int][]netip.Prefix{}}
-	for _, a := range addrs {
-		if p := toPrefix(a.IPNet); !isVIP[p.Addr()] && !p.Addr().IsLinkLocalUnicast() {
-			m.own[a.LinkIndex] = append(m.own[a.LinkIndex], p)
-		}
-	}
-	for _, l := range links {
-		a := l.Attrs()
-		m.links[a.Index] = l
-		hasNeighbors := a.RawFlags&unix.IFF_LOWER_UP != 0 && a.RawFlags&unix.IFF_NOARP == 0
-		if isEthernet(l) && hasNeighbors && len(m.own[a.Index]) > 0 {
-			m.lans = append(m.lans, l)
+	m := subnetMap{own: map[int][]netip.Prefix{}}
+	for index, prefixes := range host.prefixes {
+		for _, p := range prefixes {
+			if !isVIP[p.Addr()] && !p.Addr().IsLinkLocalUnicast() {
+				m.own[index] = append(m.own[index], p)
+			}
 		}
 	}
 	return m
+}
+
+// linkByIndex returns the interface with the given index, or nil.
+func linkByIndex(index int) netlink.Link {
+	if index == 0 {
+		return nil
+	}
+	l, _ := netlink.LinkByIndex(index)
+	return l
 }
 
 // misplacedVIPs returns those of the VIPs on l that belong to a subnet of another interface, or nil.
@@ -64,12 +58,13 @@ func (m subnetMap) misplacedVIPs(vips []netip.Prefix, l netlink.Link) *doctor.Mi
 	vips = slices.DeleteFunc(slices.Clone(vips), func(vip netip.Prefix) bool {
 		return slices.ContainsFunc(own, vip.Overlaps)
 	})
-	for _, other := range m.lans {
-		if m.vrf(l) != m.vrf(other) || m.shareLAN(l, other) {
-			continue
-		}
-		for _, subnet := range m.own[other.Attrs().Index] {
-			if found := vipsInSubnet(vips, subnet); len(found) > 0 {
+	for _, index := range slices.Sorted(maps.Keys(m.own)) {
+		for _, subnet := range m.own[index] {
+			found := vipsInSubnet(vips, subnet)
+			if len(found) == 0 {
+				continue
+			}
+			if other := linkByIndex(index); other != nil && m.isOnOtherLAN(other, l) {
 				return &doctor.MisplacedVIPs{
 					VIPs:      found,
 					Subnet:    subnet.Masked().String(),
@@ -79,6 +74,14 @@ func (m subnetMap) misplacedVIPs(vips []netip.Prefix, l netlink.Link) *doctor.Mi
 		}
 	}
 	return nil
+}
+
+// isOnOtherLAN reports whether other is a running Ethernet interface in the VRF of l, but on a
+// different LAN.
+func (m subnetMap) isOnOtherLAN(other, l netlink.Link) bool {
+	flags := other.Attrs().RawFlags
+	hasNeighbors := isEthernet(other) && flags&unix.IFF_LOWER_UP != 0 && flags&unix.IFF_NOARP == 0
+	return hasNeighbors && vrf(l) == vrf(other) && !m.shareLAN(l, other)
 }
 
 // vipsInSubnet returns the VIPs in the subnet, except those that define a smaller subnet within it.
@@ -95,7 +98,7 @@ func vipsInSubnet(vips []netip.Prefix, subnet netip.Prefix) (found []string) {
 // shareLAN reports whether two interfaces have a subnet in common, or are connected within the host.
 func (m subnetMap) shareLAN(a, b netlink.Link) bool {
 	overlapsB := func(p netip.Prefix) bool { return slices.ContainsFunc(m.own[b.Attrs().Index], p.Overlaps) }
-	return m.segment(a) == m.segment(b) || slices.ContainsFunc(m.own[a.Attrs().Index], overlapsB)
+	return segment(a) == segment(b) || slices.ContainsFunc(m.own[a.Attrs().Index], overlapsB)
 }
 
 // maxLinkDepth limits how many stacked interfaces segment follows.
@@ -103,11 +106,11 @@ const maxLinkDepth = 8
 
 // segment returns the index of the bridge, bond or NIC through which l is attached to its LAN. A
 // VLAN interface is a segment of its own.
-func (m subnetMap) segment(l netlink.Link) int {
+func segment(l netlink.Link) int {
 	for range maxLinkDepth {
 		a := l.Attrs()
-		master := m.links[a.MasterIndex]
-		parent := m.links[a.ParentIndex] // for a veth, its peer
+		master := linkByIndex(a.MasterIndex)
+		parent := linkByIndex(a.ParentIndex) // for a veth, its peer
 		hasParent := parent != nil && a.NetNsID < 0
 		switch {
 		case master != nil && master.Type() != "vrf":
@@ -124,8 +127,8 @@ func (m subnetMap) segment(l netlink.Link) int {
 }
 
 // vrf returns the index of the VRF that l belongs to, or 0. Each VRF has its own address space.
-func (m subnetMap) vrf(l netlink.Link) int {
-	if master := m.links[l.Attrs().MasterIndex]; master != nil && master.Type() == "vrf" {
+func vrf(l netlink.Link) int {
+	if master := linkByIndex(l.Attrs().MasterIndex); master != nil && master.Type() == "vrf" {
 		return master.Attrs().Index
 	}
 	return 0

@@ -48,7 +48,7 @@ func TestMisplacedVIPs(t *testing.T) {
 			check := func(role string) {
 				got := ""
 				h.Run(t, func() error {
-					if m := DescribeInterfaces(uses, nil)[0].Misplaced; m != nil {
+					if m := describeInterfaces(t, uses)[0].Misplaced; m != nil {
 						got = m.Subnet + " on " + m.Interface
 					}
 					return nil

@@ -9,8 +9,7 @@ import (
 	"github.com/quorate/quorate/vipctl/kernel"
 )
 
-// scanInterval is how long a Monitor reuses its result. A scan lists all interfaces, of which a
-// container host can have thousands.
+// scanInterval is how long a Monitor reuses its result. A scan queries the driver of every NIC.
 const scanInterval = 5 * time.Second
 
 // A Monitor caches the result of CoalescingNICs. It is not safe for concurrent use.

@@ -17,7 +17,6 @@ import (
 
 	"github.com/quorate/quorate/internal/linktopo"
 	"github.com/quorate/quorate/vipctl/kernel"
-	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
 // segmentingDrivers lists the drivers that set gso_type and gso_size on the packets that LRO has
@@ -45,7 +44,7 @@ func (s lroState) losesSegmentation() bool {
 // Each is listed under its own name, and under that of every interface that is stacked on it, such
 // as a bond or VLAN. NICs in other network namespaces are not found.
 func CoalescingNICs(k *kernel.Kernel) (byLink map[string][]string, err error) {
-	links, err := rtnetlink.Dump("devices", k.Netlink().LinkList)
+	links, err := k.CachedDevices()
 	if err != nil {
 		return nil, err
 	}

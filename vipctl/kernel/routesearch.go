@@ -1,0 +1,123 @@
+package kernel
+
+import (
+	"errors"
+	"net/netip"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/quorate/quorate/fsm"
+)
+
+// A NextHop is a gateway and the name of the interface that should lead to it.
+type NextHop struct {
+	Addr      netip.Addr
+	Interface string
+}
+
+// routeSearchTimeout limits the dumps of one call to FindHostRoutes.
+const routeSearchTimeout = time.Second
+
+// FindHostRoutes returns the host's own routes that have the destination, table and metric of one of
+// routes, and its direct routes to nextHops. The routes of quorate and keepalived are not the host's
+// own. FindHostRoutes needs no privileges.
+//
+// Route lookups answer most of these questions. For the others, FindHostRoutes streams the tables
+// concerned. If that takes more than a second, it returns the routes found so far and an error that
+// wraps rtnetlink.ErrTooSlow.
+func (k *Kernel) FindHostRoutes(routes []fsm.Route, nextHops []NextHop) ([]fsm.Route, error) {
+	s := &routeSearch{k: k, keys: map[routeKey]bool{}, nextHops: map[int][]netip.Addr{}, tables: map[tableID]bool{}}
+	for _, r := range routes {
+		s.lookUpKey(configuredKey(r))
+	}
+	for _, hop := range nextHops {
+		s.lookUpNextHop(hop)
+	}
+	deadline := time.Now().Add(routeSearchTimeout)
+	var errs []error
+	for id := range s.tables {
+		errs = append(errs, k.scanRoutes(id.dumpRequest(0), deadline, s.addIfWanted))
+	}
+	return s.found, joinErrors(errs)
+}
+
+// A routeSearch is the state of one call to FindHostRoutes.
+type routeSearch struct {
+	k     *Kernel
+	found []fsm.Route
+	// What the lookups could not answer, and the tables to dump for it.
+	keys     map[routeKey]bool
+	nextHops map[int][]netip.Addr // by interface index
+	tables   map[tableID]bool
+}
+
+// lookUpKey looks for a route with the given key.
+func (s *routeSearch) lookUpKey(key routeKey) {
+	match, err := s.k.lookUpPrefix(key.to, 0)
+	switch {
+	case errors.Is(err, unix.ENETUNREACH) && key.table == unix.RT_TABLE_MAIN: // no route at all
+	case err == nil && key.takesPrecedenceOver(match.key): // the lookup would have found the route
+	case err == nil && match.key == key:
+		s.add(match)
+		others, _ := s.k.routesWithKey(key) // AddRoutes reports a conflict that an error hides
+		for _, r := range others {
+			s.add(r)
+		}
+	default:
+		s.keys[key] = true
+		s.tables[key.tableID()] = true
+	}
+}
+
+// takesPrecedenceOver reports whether the kernel prefers key to other, if both match an address.
+func (key routeKey) takesPrecedenceOver(other routeKey) bool {
+	if key.table != other.table {
+		return false
+	}
+	return key.to.Bits() > other.to.Bits() || key.to == other.to && key.metric < other.metric
+}
+
+// lookUpNextHop looks for a direct route to hop, in any table.
+func (s *routeSearch) lookUpNextHop(hop NextHop) {
+	link, err := s.k.Link(hop.Interface)
+	if err != nil {
+		return // a missing interface has no routes
+	}
+	match, err := s.k.lookUpRoute(hop.Addr, link.Index)
+	if err == nil && match.isDirect && match.device == link.Index && match.belongsToHost() {
+		s.add(match)
+		return
+	}
+	s.nextHops[link.Index] = append(s.nextHops[link.Index], hop.Addr)
+	s.tables[tableID{family: addrFamily(hop.Addr)}] = true
+}
+
+func (s *routeSearch) addIfWanted(r anyRoute) {
+	leadsToNextHop := r.isDirect && slices.ContainsFunc(s.nextHops[r.device], r.key.to.Contains)
+	if leadsToNextHop || s.keys[r.key] {
+		s.add(r)
+	}
+}
+
+func (s *routeSearch) add(r anyRoute) {
+	if !r.belongsToHost() {
+		return
+	}
+	link, _ := s.k.LinkName(r.device) // a multipath or blackhole route has no interface
+	found := fsm.Route{To: r.key.to, Via: r.via, Interface: link, Table: r.key.table, Metric: r.key.metric}
+	if !slices.Contains(s.found, found) {
+		s.found = append(s.found, found)
+	}
+}
+
+func (r anyRoute) belongsToHost() bool {
+	return r.key.table != unix.RT_TABLE_LOCAL && !IsFailoverProtocol(r.protocol)
+}
+
+// IsFailoverProtocol reports whether a route or rule with this protocol number was installed by
+// quorate, or by a keepalived that is being replaced.
+func IsFailoverProtocol(protocol uint8) bool {
+	return protocol == Protocol || protocol == unix.RTPROT_KEEPALIVED
+}

@@ -1,0 +1,144 @@
+package kernel
+
+import (
+	"errors"
+	"runtime"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/util/slicesx"
+	"github.com/quorate/quorate/vipctl/rtnetlink"
+)
+
+// The kernel walks a whole routing table for a dump, even if a filter leaves only our few routes.
+// With a full BGP table, that takes longer than a planned move. The Kernel therefore remembers the
+// managed routes and asks the kernel about each one (see confirmRoute). It dumps a table only if
+// the answer is unexpected or inconclusive.
+
+// A tableID identifies a routing table.
+type tableID struct {
+	family byte
+	number uint32
+}
+
+func (key routeKey) tableID() tableID { return tableID{addrFamily(key.to.Addr()), key.table} }
+
+// dumpRequest returns a request for the table's routes with the given protocol. A zero protocol or
+// table number matches any.
+func (id tableID) dumpRequest(protocol byte) *rtnetlink.Batch {
+	body := make([]byte, unix.SizeofRtMsg)
+	body[0] = id.family
+	body[5] = protocol
+	request := rtnetlink.DumpRequest(unix.RTM_GETROUTE, body)
+	request.Attr32(unix.RTA_TABLE, id.number)
+	return request
+}
+
+// A routeTable is what a Kernel knows about the managed routes of one routing table. Kernel.configMu
+// guards it.
+type routeTable struct {
+	k  *Kernel
+	id tableID
+	// routes is the result of the last dump, with the Kernel's own changes since then.
+	routes        map[route]bool
+	nextRefreshAt time.Time
+}
+
+// tableOf returns the table that holds the routes with the given key. The caller must hold
+// k.configMu.
+func (k *Kernel) tableOf(key routeKey) *routeTable {
+	id := key.tableID()
+	if k.tables[id] == nil {
+		k.tables[id] = &routeTable{k: k, id: id, routes: map[route]bool{}}
+	}
+	return k.tables[id]
+}
+
+// reload dumps the table's managed routes.
+func (t *routeTable) reload() error {
+	found, err := dump(t.k, "routes", t.id.dumpRequest(Protocol), func(entry []byte) (route, bool) {
+		r, ok := parseRoute(entry)
+		return r, ok && r.key.tableID() == t.id
+	})
+	if err != nil && !isMissingTable(err) {
+		return err
+	}
+	t.routes = slicesx.Set(found)
+	return nil
+}
+
+// isMissingTable reports whether a dump failed because its table has never had a route.
+func isMissingTable(err error) bool { return errors.Is(err, unix.ENOENT) }
+
+const (
+	// cheapDumpTime is the CPU time up to which refresh does not limit dumps. The kernel walks
+	// tens of thousands of routes in that time.
+	cheapDumpTime = 2 * time.Millisecond
+	// refreshPauseFactor limits the rest to 0.5 % of one CPU.
+	refreshPauseFactor = 200
+)
+
+// refresh is like reload, but does nothing if the table is large and was refreshed recently.
+func (t *routeTable) refresh() error {
+	if time.Now().Before(t.nextRefreshAt) {
+		return nil
+	}
+	var err error
+	cost := cpuTimeOf(func() { err = t.reload() })
+	if err == nil {
+		t.nextRefreshAt = time.Now().Add((cost - cheapDumpTime) * refreshPauseFactor)
+	}
+	return err
+}
+
+// cpuTimeOf calls f and returns the CPU time that the call used. Unlike the elapsed time, the result
+// does not grow on a busy host.
+func cpuTimeOf(f func()) time.Duration {
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	var before, after unix.Timespec
+	_ = unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &before) // fails only for an unknown clock
+	f()
+	_ = unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &after)
+	return time.Duration(after.Nano() - before.Nano())
+}
+
+// findGroupRoutes returns the known routes that were installed for r, with any settings. Earlier
+// releases installed every route under its configured key.
+func (t *routeTable) findGroupRoutes(r fsm.Route) (found []route) {
+	installed, configured := newRouteKey(r), configuredKey(r)
+	for have := range t.routes {
+		if (have.key == installed || have.key == configured) && !have.isPrefixRoute() {
+			found = append(found, have)
+		}
+	}
+	return found
+}
+
+// A tableSet holds the tables that one operation has dumped, so that many routes share a dump.
+type tableSet map[*routeTable]bool
+
+// once calls update, which is reload or refresh, unless t is already in the set.
+func (set tableSet) once(t *routeTable, update func() error) error {
+	if set[t] {
+		return nil
+	}
+	err := update()
+	set[t] = err == nil
+	return err
+}
+
+// hasRoute reports whether the managed route r exists. The caller must hold k.configMu.
+func (s *Snapshot) hasRoute(r route) (bool, error) {
+	if _, asked := s.confirmedRoutes[r]; !asked { // a thousand VIPs can share one prefix route
+		s.confirmedRoutes[r] = s.k.confirmRoute(r)
+	}
+	if s.confirmedRoutes[r] {
+		return true, nil
+	}
+	table := s.k.tableOf(r.key)
+	err := s.refreshedTables.once(table, table.refresh)
+	return table.routes[r], err
+}
