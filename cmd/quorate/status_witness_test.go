@@ -5,7 +5,6 @@ import (
 	"os"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/quorate/quorate/internal/witness/server"
 	"github.com/quorate/quorate/tests/testutil/eventually"
@@ -37,10 +36,9 @@ func TestWitnessStatus(t *testing.T) {
 	check("empty directory, as in the image", exitFailed, notANodeMessage, "status")
 
 	_, stop := runWitness(t, defaultWitnessDir, netip.MustParseAddrPort("10.0.0.1:7960"))
-	deadline := time.Now().Add(eventually.Slack)
-	for server.Inspect(t.Context(), defaultWitnessDir).State != server.StateRunning && time.Now().Before(deadline) {
-		time.Sleep(10 * time.Millisecond)
-	}
+	eventually.True(t, "the witness is running", eventually.Slack, func() bool {
+		return server.Inspect(t.Context(), defaultWitnessDir).State == server.StateRunning
+	})
 	golden(t, "status-witness-host", dir, "status")
 	golden(t, "status-witness-host-json", dir, "status", "--json")
 	check("only a witness", exitFailed, "a shared witness cannot tell", "status", "--wait")
