@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"time"
 
 	"github.com/vishvananda/netlink"
 
@@ -13,6 +14,10 @@ import (
 	"github.com/quorate/quorate/vipctl/kernel"
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
+
+// routeSearchTimeout limits the search of large routing tables. A node has three seconds to validate
+// a change.
+const routeSearchTimeout = time.Second
 
 // addHostRoutes adds the host's own routes to links. It includes only the routes that those in doc
 // could conflict with or depend on, because a router can have a million others.
@@ -26,7 +31,7 @@ func addHostRoutes(links []config.Link, doc fsm.Document) error {
 		return err
 	}
 	defer k.Close()
-	found, err := k.FindHostRoutes(routes, nextHops)
+	found, err := k.FindHostRoutes(routes, nextHops, routeSearchTimeout)
 	// A search that runs out of time must not block a change. The kernel still rejects a wrong route.
 	if err != nil && !errors.Is(err, rtnetlink.ErrTooSlow) {
 		return err

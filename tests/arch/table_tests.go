@@ -108,6 +108,11 @@ var testPackages = []packageSpec{
 		purpose: "fixtures that drive a node's core step by step",
 	},
 	{
+		path:    "tests/testutil/dumptrace",
+		layer:   layerTests,
+		purpose: "counts the netlink dumps of a thread or process",
+	},
+	{
 		path:    "tests/testutil/eventually",
 		layer:   layerTests,
 		purpose: "polling and retries for tests on a busy machine",

@@ -17,17 +17,14 @@ type NextHop struct {
 	Interface string
 }
 
-// routeSearchTimeout limits the dumps of one call to FindHostRoutes.
-const routeSearchTimeout = time.Second
-
 // FindHostRoutes returns the host's own routes that have the destination, table and metric of one of
 // routes, and its direct routes to nextHops. The routes of quorate and keepalived are not the host's
 // own. FindHostRoutes needs no privileges.
 //
 // Route lookups answer most of these questions. For the others, FindHostRoutes streams the tables
-// concerned. If that takes more than a second, it returns the routes found so far and an error that
+// concerned. If that takes longer than timeout, it returns the routes found so far and an error that
 // wraps rtnetlink.ErrTooSlow.
-func (k *Kernel) FindHostRoutes(routes []fsm.Route, nextHops []NextHop) ([]fsm.Route, error) {
+func (k *Kernel) FindHostRoutes(routes []fsm.Route, nextHops []NextHop, timeout time.Duration) ([]fsm.Route, error) {
 	s := &routeSearch{k: k, keys: map[routeKey]bool{}, nextHops: map[int][]netip.Addr{}, tables: map[tableID]bool{}}
 	for _, r := range routes {
 		s.lookUpKey(configuredKey(r))
@@ -35,7 +32,7 @@ func (k *Kernel) FindHostRoutes(routes []fsm.Route, nextHops []NextHop) ([]fsm.R
 	for _, hop := range nextHops {
 		s.lookUpNextHop(hop)
 	}
-	deadline := time.Now().Add(routeSearchTimeout)
+	deadline := time.Now().Add(timeout)
 	var errs []error
 	for id := range s.tables {
 		errs = append(errs, k.scanRoutes(id.dumpRequest(0), deadline, s.addIfWanted))

@@ -20,6 +20,7 @@ import (
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/config/values"
 	"github.com/quorate/quorate/internal/util/humanize"
+	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
 // Answers holds the settings for a new cluster as the user entered them, in flags or at prompts.
@@ -190,20 +191,23 @@ type LocalAddr struct {
 // It prefers the interface of the default route, then IPv4 to IPv6, and then private to public
 // addresses.
 func LocalAddrs(links []config.Link) ([]LocalAddr, error) {
-	defaultIndex := -1 // the interface index of the default route
-	err := netlink.RouteListFilteredIter(netlink.FAMILY_ALL, nil, 0, func(r netlink.Route) (more bool) {
-		if r.Dst == nil || r.Dst.IP.IsUnspecified() {
-			defaultIndex = r.LinkIndex
-		}
-		return defaultIndex < 0
+	defaultRoutes, err := rtnetlink.Dump("this host's routes", func() (found []netlink.Route, err error) {
+		err = netlink.RouteListFilteredIter(netlink.FAMILY_ALL, nil, 0, func(r netlink.Route) (more bool) {
+			if r.Dst == nil || r.Dst.IP.IsUnspecified() {
+				found = append(found, r)
+			}
+			return len(found) == 0
+		})
+		return found, err
 	})
-	// A router's table changes all the time, and the result only orders the addresses.
-	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
-		return nil, fmt.Errorf("list this host's routes: %w", err)
+	if err != nil {
+		return nil, err
 	}
 	defaultInterface := ""
-	if l, err := netlink.LinkByIndex(defaultIndex); err == nil {
-		defaultInterface = l.Attrs().Name
+	if len(defaultRoutes) > 0 {
+		if l, err := netlink.LinkByIndex(defaultRoutes[0].LinkIndex); err == nil {
+			defaultInterface = l.Attrs().Name
+		}
 	}
 	return rankLocalAddrs(links, defaultInterface), nil
 }
