@@ -6,18 +6,19 @@ import (
 	"iter"
 	"log/slog"
 	"maps"
-	"net"
 	"net/netip"
 	"reflect"
 	"slices"
 
 	"github.com/google/nftables"
+	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/nftable"
 	"github.com/quorate/quorate/internal/util/slicesx"
+	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
 // firewallTable is the name of this program's nftables tables in the inet and arp families.
@@ -231,17 +232,16 @@ func selectProtected(
 }
 
 // hostAddrs returns the addresses on all interfaces of this host.
-func hostAddrs() (map[netip.Addr]bool, error) {
-	all, err := net.InterfaceAddrs()
-	return addrSet(all), err
-}
+func hostAddrs() (map[netip.Addr]bool, error) { return interfaceAddrs(0) }
 
-func addrSet(all []net.Addr) map[netip.Addr]bool {
-	out := map[netip.Addr]bool{}
-	for _, a := range all {
-		if p, err := netip.ParsePrefix(a.String()); err == nil {
-			out[p.Addr()] = true
-		}
+// interfaceAddrs returns the addresses of an interface, or of all interfaces if index is 0.
+func interfaceAddrs(index int) (map[netip.Addr]bool, error) {
+	found := map[netip.Addr]bool{}
+	err := rtnetlink.With(func(c *rtnetlink.Conn) error {
+		return c.Addresses(index, func(a rtnetlink.Address) { found[a.Prefix.Addr()] = true })
+	})
+	if errors.Is(err, netlink.ErrDumpInterrupted) {
+		err = nil // pods come and go all the time, which must not hold up the firewall
 	}
-	return out
+	return found, err
 }

@@ -3,7 +3,6 @@ package main
 import (
 	"fmt"
 	"maps"
-	"net"
 	"net/netip"
 	"slices"
 	"strings"
@@ -13,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/internal/util/nftable"
+	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
 // arpContent returns a table that drops ARP packets for each of the IPv4 addresses, unless they
@@ -64,8 +64,8 @@ func splitInterfaces(all []string) (names []string, indexes []int) {
 	for _, name := range all {
 		if len(name) < unix.IFNAMSIZ && !strings.ContainsAny(name, `"*\`) {
 			names = append(names, name)
-		} else if link, err := net.InterfaceByName(name); err == nil {
-			indexes = append(indexes, link.Index)
+		} else if index, err := rtnetlink.IndexByPrimaryName(name); err == nil {
+			indexes = append(indexes, index)
 		}
 	}
 	return names, indexes

@@ -1,8 +1,9 @@
 package main
 
 import (
-	"net"
 	"net/netip"
+
+	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
 // ipvsInterface is the interface to which kube-proxy in ipvs mode adds every published address.
@@ -10,12 +11,12 @@ const ipvsInterface = "kube-ipvs0"
 
 // ipvsAddrs returns the addresses on this host's ipvsInterface, or nil if there is none.
 func ipvsAddrs() map[netip.Addr]bool {
-	iface, err := net.InterfaceByName(ipvsInterface)
+	index, err := rtnetlink.InterfaceIndex(ipvsInterface)
 	if err != nil {
 		return nil
 	}
-	all, _ := iface.Addrs() // the next pass tries again
-	return addrSet(all)
+	all, _ := interfaceAddrs(index) // the next pass tries again
+	return all
 }
 
 // reportIPVS records a problem for each Service whose VIP is among addrs, the addresses on the

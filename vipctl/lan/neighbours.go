@@ -28,36 +28,43 @@ func (lans LANs) Neighbours(link string) (none vipctl.LANSegment, err error) {
 	if err != nil {
 		return none, fmt.Errorf("list neighbours: %w", err)
 	}
-	addrs, err := rtnetlink.Dump("addresses of "+link, func() ([]netlink.Addr, error) {
-		return lans.kernel.Netlink().AddrList(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: link, Index: l.Index}},
-			netlink.FAMILY_ALL)
-	})
+	addrs, err := lans.kernel.AddressesOf(l.Index)
 	if err != nil {
-		return none, err
+		return none, fmt.Errorf("interface %s: %w", link, err)
 	}
 	var own []netip.Prefix
 	for _, a := range addrs {
-		own = append(own, rtnetlink.PrefixOf(a.IPNet))
-	}
-	table, err := rtnetlink.Dump("neighbours on "+link, func() ([]netlink.Neigh, error) {
-		return lans.kernel.Netlink().NeighList(l.Index, netlink.FAMILY_ALL)
-	})
-	if err != nil {
-		return none, err
+		own = append(own, a.Prefix)
 	}
 	var known []vipctl.Neighbour
-	for _, n := range table {
-		addr, ok := netip.AddrFromSlice(n.IP)
-		mac, unicast := vipctl.MACOf(n.HardwareAddr)
-		if ok && unicast && n.State&resolvedStates != 0 {
-			age := time.Duration(min(n.Confirmed, n.Used, n.Updated)) * clockTick
-			known = append(known, vipctl.Neighbour{Addr: addr.Unmap(), MAC: mac, Age: age})
-		}
+	err = lans.kernel.WithOwnConn(func(c *rtnetlink.Conn) error {
+		return c.Neighbours(l.Index, func(n netlink.Neigh) { known = appendResolved(known, n) })
+	})
+	if err != nil {
+		return none, fmt.Errorf("list neighbours on %s: %w", link, err)
 	}
 	return vipctl.LANSegment{
 		Networks:   vipctl.Networks(own),
 		Neighbours: vipctl.NewestNeighbours(known, vipctl.MaxNeighbours),
 	}, nil
+}
+
+// maxCandidates limits the entries that are kept in memory while a neighbor table is read.
+const maxCandidates = 8 * vipctl.MaxNeighbours
+
+// appendResolved appends n to known if the neighbor has been seen. If known is full, only its most
+// recent entries are kept.
+func appendResolved(known []vipctl.Neighbour, n netlink.Neigh) []vipctl.Neighbour {
+	addr, ok := netip.AddrFromSlice(n.IP)
+	mac, unicast := vipctl.MACOf(n.HardwareAddr)
+	if !ok || !unicast || n.State&resolvedStates == 0 {
+		return known
+	}
+	if len(known) == maxCandidates {
+		known = vipctl.NewestNeighbours(known, vipctl.MaxNeighbours)
+	}
+	age := time.Duration(min(n.Confirmed, n.Used, n.Updated)) * clockTick
+	return append(known, vipctl.Neighbour{Addr: addr.Unmap(), MAC: mac, Age: age})
 }
 
 // AddNeighbours adds neighbors to the kernel's neighbor table for an interface, in the state STALE.

@@ -474,3 +474,25 @@ func TestWatchClaimsWithLowOptmem(t *testing.T) {
 		t.Errorf("WatchClaims reported %d claims to an address that is not watched, want none", n)
 	}
 }
+
+func TestLargeNeighbourTableIsNotKept(t *testing.T) {
+	var all, kept []vipctl.Neighbour
+	addr := netip.MustParseAddr("10.0.0.1")
+	for i := range uint32(3 * maxCandidates) {
+		age := i * 37 % 1000
+		n := netlink.Neigh{
+			IP: addr.AsSlice(), HardwareAddr: []byte{2, 0, 0, 0, 0, 1}, State: netlink.NUD_STALE,
+			Confirmed: age, Used: age, Updated: age,
+		}
+		all = append(all, appendResolved(nil, n)...)
+		kept = appendResolved(kept, n)
+		addr = addr.Next()
+	}
+	if len(kept) == 0 || len(kept) > maxCandidates {
+		t.Errorf("appendResolved() kept %d of %d entries, want 1 to %d", len(kept), len(all), maxCandidates)
+	}
+	want := vipctl.NewestNeighbours(all, vipctl.MaxNeighbours)
+	if got := vipctl.NewestNeighbours(kept, vipctl.MaxNeighbours); !slices.Equal(got, want) {
+		t.Errorf("newest of the kept entries = %v, want %v", got, want)
+	}
+}

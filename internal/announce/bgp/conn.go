@@ -20,6 +20,7 @@ import (
 
 	"github.com/quorate/quorate/internal/util/syncx"
 	"github.com/quorate/quorate/vipctl/kernel"
+	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
 const (
@@ -97,20 +98,30 @@ func (sess *session) sourceAddr(to string) (from netip.Addr, err error) {
 	if host := kernel.HostSourceFor(sess.neighbor); host.IsValid() {
 		return host, nil
 	}
-	own := []netip.Addr{sess.speaker.cfg.Address}
-	all, err := net.InterfaceAddrs()
+	return sess.anyHostAddr()
+}
+
+// anyHostAddr returns the node address if that can be the source of the session, and otherwise the
+// first address of this host that can.
+func (sess *session) anyHostAddr() (from netip.Addr, err error) {
+	isUsable := func(a netip.Addr) bool {
+		return a.Is4() == sess.neighbor.Is4() && a.IsGlobalUnicast() && !sess.speaker.cfg.IsVirtual(a)
+	}
+	if isUsable(sess.speaker.cfg.Address) {
+		return sess.speaker.cfg.Address, nil
+	}
+	err = rtnetlink.With(func(c *rtnetlink.Conn) error {
+		return c.Addresses(0, func(a rtnetlink.Address) {
+			if !from.IsValid() && isUsable(a.Prefix.Addr()) {
+				from = a.Prefix.Addr()
+			}
+		})
+	})
+	if from.IsValid() {
+		return from, nil
+	}
 	if err != nil {
-		return from, err
-	}
-	for _, a := range all {
-		if p, err := netip.ParsePrefix(a.String()); err == nil {
-			own = append(own, p.Addr())
-		}
-	}
-	for _, a := range own {
-		if a.Is4() == sess.neighbor.Is4() && a.IsGlobalUnicast() && !sess.speaker.cfg.IsVirtual(a) {
-			return a, nil
-		}
+		return from, fmt.Errorf("list this host's addresses: %w", err)
 	}
 	return from, errors.New("this host has only VIPs as source addresses for this neighbour: add a permanent " +
 		"address of the same family to the outgoing interface or to lo")

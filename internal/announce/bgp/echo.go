@@ -117,16 +117,15 @@ func lookupNeighbor(neighbor netip.Addr) (link int, mac net.HardwareAddr, err er
 		if r.Type != unix.RTN_UNICAST {
 			continue // skip a local route: an echo to this host itself would always come back
 		}
-		known, err := rtnetlink.Dump("neighbours", func() ([]netlink.Neigh, error) {
-			return netlink.NeighList(r.LinkIndex, netlink.FAMILY_ALL)
+		err := rtnetlink.With(func(c *rtnetlink.Conn) (err error) {
+			mac, err = c.NeighbourMAC(r.LinkIndex, neighbor)
+			return err
 		})
 		if err != nil {
-			return 0, nil, err
+			return 0, nil, fmt.Errorf("find the neighbour's MAC address: %w", err)
 		}
-		for _, k := range known {
-			if k.IP.Equal(neighbor.AsSlice()) && len(k.HardwareAddr) > 0 {
-				return r.LinkIndex, k.HardwareAddr, nil
-			}
+		if len(mac) > 0 {
+			return r.LinkIndex, mac, nil
 		}
 	}
 	return 0, nil, errors.New("the neighbour is not directly connected")

@@ -9,7 +9,6 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"github.com/quorate/quorate/vipctl/kernel"
-	"github.com/quorate/quorate/vipctl/rtnetlink"
 	"github.com/quorate/quorate/vipctl/traffic"
 )
 
@@ -28,12 +27,16 @@ const (
 
 // A pathFinder looks up and caches the paths to the clients of VIPs.
 type pathFinder struct {
-	k     *kernel.Kernel
-	vips  map[netip.Addr]relayedVIP
-	links map[string]int // interface indexes by name; 0 if the interface is gone
-	// The MAC addresses in the neighbour table, by interface index.
-	neighbours map[int]map[netip.Addr]net.HardwareAddr
-	paths      map[[2]netip.Addr]clientPath // by VIP and client
+	k          *kernel.Kernel
+	vips       map[netip.Addr]relayedVIP
+	links      map[string]int                 // interface indexes by name; 0 if the interface is gone
+	neighbours map[neighbour]net.HardwareAddr // nil if the neighbour table has no entry
+	paths      map[[2]netip.Addr]clientPath   // by VIP and client
+}
+
+type neighbour struct {
+	index int // of the interface
+	addr  netip.Addr
 }
 
 type relayedVIP struct {
@@ -46,7 +49,7 @@ func newPathFinder(k *kernel.Kernel) *pathFinder {
 		k:          k,
 		vips:       map[netip.Addr]relayedVIP{},
 		links:      map[string]int{},
-		neighbours: map[int]map[netip.Addr]net.HardwareAddr{},
+		neighbours: map[neighbour]net.HardwareAddr{},
 		paths:      map[[2]netip.Addr]clientPath{},
 	}
 }
@@ -87,7 +90,7 @@ func (f *pathFinder) lookUp(own, client netip.Addr) clientPath {
 // isNewOwnerAddr reports whether the neighbour table maps addr to the new owner of vip.
 func (f *pathFinder) isNewOwnerAddr(vip, addr netip.Addr) bool {
 	v := f.vips[vip]
-	return v.ownerMAC != nil && bytes.Equal(f.neighboursOn(f.linkIndex(v.link))[addr], v.ownerMAC)
+	return v.ownerMAC != nil && bytes.Equal(f.macOf(neighbour{f.linkIndex(v.link), addr}), v.ownerMAC)
 }
 
 func (f *pathFinder) linkIndex(name string) int {
@@ -98,20 +101,11 @@ func (f *pathFinder) linkIndex(name string) int {
 	return f.links[name]
 }
 
-func (f *pathFinder) neighboursOn(index int) map[netip.Addr]net.HardwareAddr {
-	if f.neighbours[index] == nil {
-		f.neighbours[index] = map[netip.Addr]net.HardwareAddr{}
-		// After an error, the next poll tries again.
-		list, _ := rtnetlink.Dump("neighbours", func() ([]netlink.Neigh, error) {
-			return f.k.Netlink().NeighList(index, netlink.FAMILY_ALL)
-		})
-		for _, n := range list {
-			if addr, ok := netip.AddrFromSlice(n.IP); ok {
-				f.neighbours[index][addr.Unmap()] = n.HardwareAddr
-			}
-		}
+func (f *pathFinder) macOf(n neighbour) net.HardwareAddr {
+	if _, known := f.neighbours[n]; !known {
+		f.neighbours[n], _ = f.k.NeighbourMAC(n.index, n.addr) // after an error, the next poll tries again
 	}
-	return f.neighbours[index]
+	return f.neighbours[n]
 }
 
 // explain returns the reason why a connection with the path viaOtherLink cannot be relayed.
