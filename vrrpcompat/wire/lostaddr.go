@@ -37,6 +37,15 @@ func retainLostAddrs(before, current []hostAddr, at time.Time, isVirtual isVirtu
 	return out
 }
 
+// withoutLostAddrs returns the current addresses in a result of retainLostAddrs. Appending to them
+// does not modify addrs.
+func withoutLostAddrs(addrs []hostAddr) []hostAddr {
+	if i := slices.IndexFunc(addrs, func(a hostAddr) bool { return !a.lostAt.IsZero() }); i >= 0 {
+		addrs = addrs[:i]
+	}
+	return slices.Clip(addrs)
+}
+
 // isPresentAfterDAD reports whether a is among the current addresses and duplicate address
 // detection has finished for it, successfully or not. A failure counts because the address then
 // belongs to another host, and must not be kept in use as a recently lost address.

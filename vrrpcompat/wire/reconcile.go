@@ -3,136 +3,21 @@ package wire
 import (
 	"cmp"
 	"context"
-	"encoding/hex"
 	"fmt"
 	"maps"
 	"net"
 	"net/netip"
-	"os"
 	"slices"
-	"strconv"
-	"strings"
 	"syscall"
 	"time"
 
-	"github.com/vishvananda/netlink"
+	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/internal/util/syncx"
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 	"github.com/quorate/quorate/vrrpcompat"
 )
-
-// A linkState holds the properties of an interface that affect its sockets and multicast
-// memberships.
-type linkState struct {
-	index   int
-	mtu     int
-	up      bool
-	carrier bool
-	bridge  int // index of the bridge that the interface is a port of, or 0
-}
-
-// receiveIndex returns the index of the interface on which this interface's packets are delivered.
-// For a bridge port, that is the bridge.
-func (l linkState) receiveIndex() int { return cmp.Or(l.bridge, l.index) }
-
-// A hostState is an immutable snapshot of the host's interfaces and addresses.
-type hostState struct {
-	readAt     time.Time
-	links      map[string]linkState
-	addrs      map[int][]hostAddr // keyed by interface index, in the kernel's order
-	macs       map[string]bool    // MAC addresses of all interfaces, as raw bytes
-	joinedIPv6 map[int]bool       // interfaces on which any process has joined the IPv6 VRRP group
-}
-
-// hasAddr reports whether a is currently an address of this host, as seen from the interface with
-// the given index. An IPv6 link-local address counts only on that interface, because on another
-// link it may belong to a different host.
-func (h *hostState) hasAddr(index int, a netip.Addr) bool {
-	matches := func(x hostAddr) bool { return x.prefix.Addr() == a && x.lostAt.IsZero() }
-	if a.IsLinkLocalUnicast() && a.Is6() {
-		return slices.ContainsFunc(h.addrs[index], matches)
-	}
-	for _, addrs := range h.addrs {
-		if slices.ContainsFunc(addrs, matches) {
-			return true
-		}
-	}
-	return false
-}
-
-// readHostState reads the interfaces, addresses and IPv6 multicast memberships from the kernel.
-func (t *Transport) readHostState() (*hostState, error) {
-	h := &hostState{
-		readAt: time.Now(),
-		links:  map[string]linkState{},
-		addrs:  map[int][]hostAddr{},
-		macs:   map[string]bool{},
-	}
-	links, err := rtnetlink.Dump("devices", t.nl.LinkList)
-	if err != nil {
-		return nil, err
-	}
-	bridges := map[int]bool{}
-	for _, l := range links {
-		bridges[l.Attrs().Index] = l.Type() == "bridge"
-	}
-	for _, l := range links {
-		a := l.Attrs()
-		state := linkState{
-			index:   a.Index,
-			mtu:     a.MTU,
-			up:      a.RawFlags&unix.IFF_UP != 0,
-			carrier: a.RawFlags&unix.IFF_LOWER_UP != 0,
-		}
-		if bridges[a.MasterIndex] {
-			state.bridge = a.MasterIndex
-		}
-		h.links[a.Name] = state
-		if len(a.HardwareAddr) > 0 {
-			h.macs[string(a.HardwareAddr)] = true
-		}
-	}
-	addrs, err := rtnetlink.Dump("addresses", func() ([]netlink.Addr, error) {
-		return t.nl.AddrList(nil, netlink.FAMILY_ALL)
-	})
-	if err != nil {
-		return nil, err
-	}
-	for _, a := range addrs {
-		h.addrs[a.LinkIndex] = append(h.addrs[a.LinkIndex], hostAddr{
-			prefix: rtnetlink.PrefixOf(a.IPNet),
-			flags:  a.Flags,
-		})
-	}
-	var text []byte
-	if err := t.opts.In(func() (err error) {
-		text, err = os.ReadFile("/proc/thread-self/net/igmp6")
-		return err
-	}); err == nil {
-		h.joinedIPv6 = parseGroupMembers(string(text))
-	}
-	return h, nil
-}
-
-// parseGroupMembers parses /proc/net/igmp6 and returns the indexes of the interfaces that have
-// joined the IPv6 VRRP group. Each line starts with the interface index, the interface name and the
-// group.
-func parseGroupMembers(igmp6 string) map[int]bool {
-	members := map[int]bool{}
-	group := hex.EncodeToString(vrrpcompat.GroupIPv6.AsSlice())
-	for line := range strings.Lines(igmp6) {
-		fields := strings.Fields(line)
-		if len(fields) < 3 || fields[2] != group {
-			continue
-		}
-		if index, err := strconv.Atoi(fields[0]); err == nil {
-			members[index] = true
-		}
-	}
-	return members
-}
 
 // minRefreshInterval limits how often errors trigger a new read of the kernel's state. Without it,
 // failing sends could cause a hundred reads per second.
@@ -144,24 +29,49 @@ func (t *Transport) isRefreshDue() bool {
 }
 
 // refresh calls reconcile if a refresh is due, and reports whether it ran and succeeded.
-func (t *Transport) refresh() bool { return t.isRefreshDue() && t.reconcile() == nil }
+func (t *Transport) refresh(device string) bool {
+	return t.isRefreshDue() && t.reconcile(device) == nil
+}
+
+// reconcileIfUsed calls reconcile, unless nothing has needed the host's state yet. A host that does
+// not use VRRP therefore reads nothing.
+func (t *Transport) reconcileIfUsed() error {
+	if !t.used.Load() {
+		return nil
+	}
+	return t.reconcile()
+}
+
+// devicesInUse returns the names of the interfaces that have a sender or a requested listener.
+func (t *Transport) devicesInUse() (names []string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for key := range t.listeners {
+		names = append(names, key.device)
+	}
+	for key := range t.senders {
+		names = append(names, key.via)
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
 
 // reconcile reads the interfaces and addresses from the kernel and updates the sockets to match. It
 // opens listeners on interfaces that are new, changed or recreated, closes those on deleted
 // interfaces, and closes senders whose interface index has changed. It returns an error if the
 // kernel's state cannot be read.
-func (t *Transport) reconcile() error {
+//
+// The given devices and those in use are read even if no notification has arrived for them.
+func (t *Transport) reconcile(devices ...string) error {
+	t.used.Store(true)
 	t.reconcileMu.Lock()
 	defer t.reconcileMu.Unlock()
 	if t.isClosed() { // a closed netlink.Handle would open a new socket in this thread's namespace
 		return fmt.Errorf("vrrp transport: %w", net.ErrClosed)
 	}
-	host, err := t.readHostState()
+	host, err := t.readHostState(t.host.Load(), append(t.devicesInUse(), devices...))
 	if err != nil {
 		return fmt.Errorf("vrrp transport: %w", err)
-	}
-	for index, before := range t.host.Load().addrs {
-		host.addrs[index] = retainLostAddrs(before, host.addrs[index], host.readAt, t.opts.IsVirtual)
 	}
 	t.host.Store(host)
 	t.mu.Lock()
@@ -201,9 +111,8 @@ func (t *Transport) reconcileListener(key portKey, old *listener, host *hostStat
 		t.replaceListener(key, old, l, err)
 		return
 	}
-	// The kernel drops the membership if the MTU is briefly too small for IPv6. On a host without
-	// IPv6 there is no membership list to check.
-	membershipLost := key.family == vrrpcompat.IPv6 && host.joinedIPv6 != nil && !host.joinedIPv6[link.receiveIndex()]
+	// The kernel drops the membership if the MTU is briefly too small for IPv6.
+	membershipLost := key.family == vrrpcompat.IPv6 && t.lacksIPv6Membership(link.receiveIndex())
 	if old.state == link && !membershipLost {
 		return
 	}
@@ -245,46 +154,69 @@ const (
 	// pollInterval bounds how long a change goes unnoticed if the kernel sends no event for it,
 	// such as IPv6 being disabled and enabled again.
 	pollInterval = 2 * time.Second
+	// maxReconcileFailures is the number of consecutive failures after which Run gives up.
+	maxReconcileFailures = 100
 )
 
 // watchKernel reconciles after every interface or address change and reports changed source
 // addresses, until ctx is cancelled.
 func (t *Transport) watchKernel(ctx context.Context) error {
+	defer t.changes.setSubscribed(false)
 	changed := syncx.NewSignal()
 	subscriber := rtnetlink.Subscriber{
 		In:     t.opts.In,
 		Groups: []uint{unix.RTNLGRP_LINK, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR},
 		Filter: rtnetlink.IgnoreManagedAddresses(),
-		Look:   t.reconcile,
-		Every:  pollInterval,
+		Look: func() error {
+			t.changes.setSubscribed(true)
+			return t.reconcileIfUsed()
+		},
 		Hear: func(m syscall.NetlinkMessage) error {
+			t.changes.add(interfaceOf(m.Data))
 			if t.isRelevant(m) {
 				changed.Notify()
 			}
 			return nil
 		},
 	}
-	done := make(chan error, 1)
-	go func() { done <- subscriber.Run(ctx) }()
+	g, ctx := errgroup.WithContext(ctx)
+	g.Go(func() error { return subscriber.Run(ctx) })
+	g.Go(func() error { return t.followChanges(ctx, changed) })
+	if err := g.Wait(); err != nil {
+		return fmt.Errorf("vrrp transport: watch interfaces and addresses: %w", err)
+	}
+	return nil
+}
+
+// followChanges reconciles after each signal and every pollInterval, until ctx is cancelled.
+func (t *Transport) followChanges(ctx context.Context, changed syncx.Signal) error {
 	reported := map[route]netip.Addr{}
-	for {
+	poll := time.NewTimer(syncx.AlignedDelay(pollInterval))
+	defer poll.Stop()
+	for failures := 0; ; {
+		var pause time.Duration
 		select {
-		case err := <-done:
-			if err != nil {
-				return fmt.Errorf("vrrp transport: watch interfaces and addresses: %w", err)
-			}
+		case <-ctx.Done():
 			return nil
 		case <-t.sourcesDirty:
 			t.notifySources(reported)
+			continue
+		case <-poll.C:
+			poll.Reset(syncx.AlignedDelay(pollInterval))
 		case <-changed:
-			if t.reconcile() != nil {
-				// Retry. This cannot loop forever: the rtnetlink.Subscriber also calls reconcile,
-				// and stops with an error if the failure persists.
-				changed.Notify()
-			}
-			t.notifySources(reported)
-			syncx.Sleep(ctx, minReconcileInterval)
+			pause = minReconcileInterval
 		}
+		switch err := t.reconcileIfUsed(); {
+		case err == nil:
+			failures = 0
+		case failures == maxReconcileFailures:
+			return err
+		default:
+			failures++
+			changed.Notify() // retry
+		}
+		t.notifySources(reported)
+		syncx.Sleep(ctx, pause)
 	}
 }
 
@@ -331,7 +263,7 @@ func (t *Transport) routes() []route {
 }
 
 // notifySources calls Options.SourceChanged for each source address that differs from reported, and
-// updates that map. It is called only from Run's goroutine, with no lock held.
+// updates that map. It is called only by followChanges, with no lock held.
 func (t *Transport) notifySources(reported map[route]netip.Addr) {
 	routes := t.routes()
 	for r, last := range reported {

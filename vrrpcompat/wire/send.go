@@ -59,6 +59,9 @@ func (t *Transport) Send(p Path, messages ...EncodeFunc) error {
 		return fmt.Errorf("send vrrp on %s: %v is neither %v nor %v",
 			p.Device, p.Family, vrrpcompat.IPv4, vrrpcompat.IPv6)
 	}
+	if !t.used.Load() {
+		t.refresh(p.Device) // to recognize this host among the peers
+	}
 	key := senderKey{via: p.Device, family: p.Family, hops: vrrpcompat.HopLimit}
 	if len(p.Peers) == 0 {
 		if p.Via != "" && p.Via != p.Device {
@@ -86,7 +89,7 @@ func (t *Transport) sendTo(p Path, key senderKey, to netip.Addr, messages []Enco
 	var errs []error
 	for _, encode := range messages {
 		err := t.sendOne(p, key, to, encode)
-		if suggestsStaleState(err) && t.refresh() {
+		if suggestsStaleState(err) && t.refresh(p.Device) {
 			err = t.sendOne(p, key, to, encode)
 		}
 		errs = append(errs, err)
@@ -198,9 +201,9 @@ type sender struct {
 // openSender opens the raw socket for key, which requires CAP_NET_RAW. IPV6_CHECKSUM stays off,
 // because the encoder computes the checksum for both families.
 func openSender(key senderKey) (*sender, error) {
-	ifi, err := net.InterfaceByName(key.via)
+	index, err := rtnetlink.IndexByPrimaryName(key.via)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", unix.ENODEV, err)
+		return nil, err
 	}
 	domain := unix.AF_INET
 	if key.family == vrrpcompat.IPv6 {
@@ -214,7 +217,7 @@ func openSender(key senderKey) (*sender, error) {
 		}
 		return nil, fmt.Errorf("%w%s", err, hint)
 	}
-	s := &sender{key: key, index: ifi.Index, file: os.NewFile(uintptr(fd), "vrrp on "+key.via)}
+	s := &sender{key: key, index: index, file: os.NewFile(uintptr(fd), "vrrp on "+key.via)}
 	if err = configureSocket(fd, key); err == nil {
 		s.raw, err = s.file.SyscallConn()
 	}

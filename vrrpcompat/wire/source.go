@@ -40,7 +40,7 @@ func (t *Transport) sourceWithRefresh(
 	device string, family vrrpcompat.Family, to netip.Addr,
 ) (source netip.Addr, nonLocal bool, err error) {
 	source, nonLocal, err = t.cachedSource(device, family, to)
-	if err == nil || !t.refresh() {
+	if err == nil || !t.refresh(device) {
 		return source, nonLocal, err
 	}
 	return t.cachedSource(device, family, to)

@@ -26,6 +26,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/internal/util/syncx"
+	"github.com/quorate/quorate/vipctl/rtnetlink"
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
@@ -61,6 +62,9 @@ type Options struct {
 type Transport struct {
 	opts         Options
 	nl           *netlink.Handle
+	conn         *rtnetlink.Conn
+	changes      changeSet   // since host was read
+	used         atomic.Bool // reconcile has been called
 	host         atomic.Pointer[hostState]
 	sourcesDirty syncx.Signal // signals that source addresses may have changed
 
@@ -109,7 +113,12 @@ func New(opts Options) (*Transport, error) {
 		sourcesDirty: syncx.NewSignal(),
 	}
 	err := opts.In(func() (err error) {
-		t.nl, err = netlink.NewHandle(unix.NETLINK_ROUTE)
+		if t.nl, err = netlink.NewHandle(unix.NETLINK_ROUTE); err != nil {
+			return err
+		}
+		if t.conn, err = rtnetlink.Open(unix.NETLINK_ROUTE); err != nil {
+			t.nl.Close()
+		}
 		return err
 	})
 	if err != nil {
@@ -261,6 +270,7 @@ func (t *Transport) closeListener(l *listener) {
 // Close closes all sockets.
 func (t *Transport) Close() error {
 	t.mu.Lock()
+	wasClosed := t.closed
 	t.closed = true
 	listeners := t.listeners
 	senders := t.senders
@@ -279,6 +289,9 @@ func (t *Transport) Close() error {
 	t.reconcileMu.Lock()
 	defer t.reconcileMu.Unlock()
 	t.nl.Close()
+	if !wasClosed {
+		errs = append(errs, t.conn.Close())
+	}
 	return errors.Join(errs...)
 }
 
