@@ -76,7 +76,7 @@ func (t *Table) Changed() bool {
 	if generation != 0 && generation == t.intactAt {
 		return false
 	}
-	have, err := t.read()
+	have, err := t.read(t.written)
 	if err != nil || !have.equal(t.written) {
 		t.known = false
 		return true

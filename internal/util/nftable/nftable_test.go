@@ -1,6 +1,8 @@
 package nftable
 
 import (
+	"errors"
+	"fmt"
 	"net/netip"
 	"slices"
 	"strings"
@@ -65,6 +67,8 @@ func TestEveryChangeIsUndone(t *testing.T) {
 		"limited set":    deleteSet + "add set inet t addrs { type ipv4_addr; size 1; }" + addAddress,
 		"expiring keys":  deleteSet + "add set inet t addrs { type ipv4_addr; timeout 1h; }" + addAddress,
 		"added chain":    "add chain inet t other",
+		"added hook":     "add chain inet t out { type filter hook output priority 0; }",
+		"renamed chain":  "rename chain inet t in other",
 		"other policy":   "add chain inet t in { policy drop; }",
 		"other hook":     deleteIn + "add chain inet t in { type filter hook output priority 0; }" + addRule,
 		"other priority": deleteIn + "add chain inet t in { type filter hook input priority 1; }" + addRule,
@@ -113,6 +117,31 @@ func TestIntactTableIsNotWritten(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+// TestChainsOfOtherTablesAreNotRead counts allocations, of which each listed chain needs several.
+func TestChainsOfOtherTablesAreNotRead(t *testing.T) {
+	const chains = 300
+	h := nstest.New(t)
+	allocations := func() (n float64) {
+		h.Run(t, func() (err error) {
+			n = testing.AllocsPerRun(1, func() {
+				table := New(nftables.TableFamilyINet, "t")
+				err = errors.Join(table.Set(sample(1)), table.Sync(sample(1)))
+			})
+			return err
+		})
+		return n
+	}
+	before := allocations()
+	script := []string{"add table inet other"}
+	for i := range chains {
+		script = append(script, fmt.Sprint("add chain inet other c", i))
+	}
+	h.NFT(t, strings.Join(script, "\n"))
+	if got := allocations(); got >= before+chains {
+		t.Errorf("Set and Sync beside %d other chains made %v allocations, want about %v", chains, got, before)
+	}
 }
 
 // TestChainsAreKept checks that no packet can miss the rules while they are replaced.

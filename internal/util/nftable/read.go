@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
@@ -88,8 +89,8 @@ func (t *Table) ReadInlineRules(chain string) (rules [][]expr.Any, sets []Set, e
 }
 
 // read returns the content that the table has in the kernel, or nil if it does not exist. Counters
-// are returned as zero.
-func (t *Table) read() (*Content, error) {
+// are returned as zero. expected, which may be nil, affects only the cost; see findChains.
+func (t *Table) read(expected *Content) (*Content, error) {
 	c, err := nftables.New(nftables.AsLasting())
 	if err != nil {
 		return nil, err
@@ -109,7 +110,11 @@ func (t *Table) read() (*Content, error) {
 	if have.Sets, err = t.readSets(c); err != nil {
 		return nil, err
 	}
-	if have.Chains, err = t.readChains(c); err != nil {
+	chains, err := t.findChains(c, expected, countObjects(table)-len(have.Sets))
+	if err != nil {
+		return nil, err
+	}
+	if have.Chains, err = t.readChains(c, chains); err != nil {
 		return nil, err
 	}
 	return have, nil
@@ -142,15 +147,46 @@ func readSet(c *nftables.Conn, s *nftables.Set) (set Set, err error) {
 	return set, err
 }
 
-func (t *Table) readChains(c *nftables.Conn) (chains []Chain, err error) {
-	all, err := c.ListChainsOfTableFamily(t.id.Family)
-	if err != nil {
-		return nil, err
+// countObjects returns the number of chains, sets, flowtables and stateful objects in a table.
+func countObjects(table *nftables.Table) int {
+	// The library decodes this big-endian attribute in native byte order.
+	return int(binary.BigEndian.Uint32(binary.NativeEndian.AppendUint32(nil, table.Use)))
+}
+
+// findChains returns the table's chains, of which there are at most limit. The kernel can list
+// chains only for a whole family, in which other programs may have tens of thousands. findChains
+// therefore asks for the expected and the last written chains by name, and needs the list only if
+// the table has something else.
+func (t *Table) findChains(c *nftables.Conn, expected *Content, limit int) ([]*nftables.Chain, error) {
+	var found []*nftables.Chain
+	for _, name := range chainNames(expected, t.written) {
+		if ch, err := c.ListChain(t.id, name); err == nil {
+			found = append(found, ch)
+		}
 	}
-	for _, ch := range all {
-		if ch.Table.Name != t.id.Name {
+	if len(found) == limit {
+		return found, nil
+	}
+	all, err := c.ListChainsOfTableFamily(t.id.Family)
+	return slices.DeleteFunc(all, func(ch *nftables.Chain) bool { return ch.Table.Name != t.id.Name }), err
+}
+
+// chainNames returns the distinct names of the chains in the contents, which may be nil.
+func chainNames(contents ...*Content) (names []string) {
+	for _, c := range contents {
+		if c == nil {
 			continue
 		}
+		for _, ch := range c.Chains {
+			names = append(names, ch.Name)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+func (t *Table) readChains(c *nftables.Conn, all []*nftables.Chain) (chains []Chain, err error) {
+	for _, ch := range all {
 		accepts := ch.Policy != nil && *ch.Policy == nftables.ChainPolicyAccept
 		if ch.Hooknum == nil || ch.Type != nftables.ChainTypeFilter || !accepts {
 			return nil, fmt.Errorf("chain %s: %w", ch.Name, errForeign)

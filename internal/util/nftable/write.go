@@ -55,7 +55,7 @@ func (t *Table) write(want *Content) error {
 	if want == nil {
 		return t.remove()
 	}
-	have, err := t.read()
+	have, err := t.read(want)
 	if err == nil && have.equal(want) {
 		return nil
 	}
