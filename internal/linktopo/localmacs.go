@@ -1,6 +1,7 @@
 package linktopo
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/vishvananda/netlink"
@@ -8,35 +9,59 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// LocalMACs returns the MAC addresses that an interface reaches without leaving the host: those of
+// LocalMACs collects the MAC addresses that an interface reaches without leaving the host: those of
 // the host itself, of its macvlan interfaces in any namespace, and of the containers and virtual
-// machines on the interface's bridge. fdb is the forwarding database ("bridge fdb show").
-//
-// A veth or tap can also be the uplink of a bridge. It is recognized by leading to one of the
-// addresses in remote.
-func LocalMACs(list []netlink.Link, fdb []netlink.Neigh, index int, remote []vipctl.MAC) map[vipctl.MAC]bool {
-	local := map[vipctl.MAC]bool{}
+// machines on the interface's bridge. It keeps none of the addresses that a bridge has learned from
+// a physical uplink or a tunnel.
+type LocalMACs struct {
+	remote []vipctl.MAC
+	own    map[vipctl.MAC]bool
+	guests map[int][]vipctl.MAC // has a key for each bridge port that may lead to guests
+}
+
+// NewLocalMACs starts the collection for the interface with the given index. A veth or tap can also
+// be the uplink of a bridge. It is recognized by leading to one of the addresses in remote.
+func NewLocalMACs(list []netlink.Link, index int, remote []vipctl.MAC) *LocalMACs {
+	m := &LocalMACs{remote: remote, own: map[vipctl.MAC]bool{}, guests: map[int][]vipctl.MAC{}}
 	bridge := lowestInterface(list, index)
-	guestPorts := map[int]bool{}
 	for _, l := range list {
-		guestPorts[l.Attrs().Index] = l.Attrs().MasterIndex == bridge && isVirtualType(l)
+		if l.Attrs().MasterIndex == bridge && isVirtualType(l) {
+			m.guests[l.Attrs().Index] = nil
+		}
 		if mac, ok := vipctl.MACOf(l.Attrs().HardwareAddr); ok {
-			local[mac] = true
+			m.own[mac] = true
 		}
 	}
-	for _, entry := range fdb {
-		if mac, ok := vipctl.MACOf(entry.HardwareAddr); ok && slices.Contains(remote, mac) {
-			delete(guestPorts, entry.LinkIndex)
+	return m
+}
+
+// AddEntry processes an entry of the forwarding database ("bridge fdb show").
+func (m *LocalMACs) AddEntry(entry netlink.Neigh) {
+	mac, ok := vipctl.MACOf(entry.HardwareAddr)
+	if !ok {
+		return
+	}
+	// A permanent entry with an IP address is for the far end of a tunnel.
+	if entry.State&netlink.NUD_PERMANENT != 0 && entry.IP == nil {
+		m.own[mac] = true
+	}
+	if slices.Contains(m.remote, mac) {
+		delete(m.guests, entry.LinkIndex)
+	}
+	if macs, isGuestPort := m.guests[entry.LinkIndex]; isGuestPort {
+		m.guests[entry.LinkIndex] = append(macs, mac)
+	}
+}
+
+// All returns the local addresses. Call AddEntry for the whole forwarding database first.
+func (m *LocalMACs) All() map[vipctl.MAC]bool {
+	all := maps.Clone(m.own)
+	for _, macs := range m.guests {
+		for _, mac := range macs {
+			all[mac] = true
 		}
 	}
-	for _, entry := range fdb {
-		// A permanent entry with an IP address is for the far end of a tunnel.
-		isOwn := entry.State&netlink.NUD_PERMANENT != 0 && entry.IP == nil
-		if mac, ok := vipctl.MACOf(entry.HardwareAddr); ok && (isOwn || guestPorts[entry.LinkIndex]) {
-			local[mac] = true
-		}
-	}
-	return local
+	return all
 }
 
 // lowestInterface returns the interface on which a VLAN, macvlan or ipvlan interface is stacked. For

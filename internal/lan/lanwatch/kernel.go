@@ -2,11 +2,11 @@ package lanwatch
 
 import (
 	"context"
+	"fmt"
 	"net"
 	"net/netip"
 	"time"
 
-	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/internal/linktopo"
@@ -46,23 +46,19 @@ func (k lanKernelAdapter) OpenHelloSocket(link string, cluster hello.ShortID) (h
 
 // UsableAddrs returns the addresses of an interface, except those that have not passed duplicate
 // address detection.
-func (lanKernelAdapter) UsableAddrs(link string) ([]netip.Prefix, error) {
-	iface, err := netlink.LinkByName(link)
+func (k lanKernelAdapter) UsableAddrs(link string) ([]netip.Prefix, error) {
+	l, err := k.kernel.Link(link)
 	if err != nil {
 		return nil, err
 	}
-	all, err := rtnetlink.Dump("addresses of "+link, func() ([]netlink.Addr, error) {
-		return netlink.AddrList(iface, netlink.FAMILY_ALL)
-	})
+	all, err := k.kernel.AddressesOf(l.Index)
 	if err != nil {
 		return nil, err
 	}
 	var out []netip.Prefix
 	for _, a := range all {
-		addr, ok := netip.AddrFromSlice(a.IP)
-		if ok && a.Flags&(unix.IFA_F_TENTATIVE|unix.IFA_F_DADFAILED) == 0 {
-			bits, _ := a.Mask.Size()
-			out = append(out, netip.PrefixFrom(addr.Unmap(), bits))
+		if a.Flags&(unix.IFA_F_TENTATIVE|unix.IFA_F_DADFAILED) == 0 {
+			out = append(out, a.Prefix)
 		}
 	}
 	return out, nil
@@ -79,11 +75,10 @@ func (k lanKernelAdapter) LocalMACs(link string, remote []vipctl.MAC) (map[vipct
 	if err != nil {
 		return nil, err
 	}
-	fdb, err := rtnetlink.Dump("forwarding entries", func() ([]netlink.Neigh, error) {
-		return k.kernel.Netlink().NeighList(0, unix.AF_BRIDGE)
-	})
+	local := linktopo.NewLocalMACs(links, l.Index, remote)
+	err = k.kernel.WithOwnConn(func(c *rtnetlink.Conn) error { return c.ForwardingEntries(local.AddEntry) })
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("list forwarding entries: %w", err)
 	}
-	return linktopo.LocalMACs(links, fdb, l.Index, remote), nil
+	return local.All(), nil
 }

@@ -479,3 +479,46 @@ func TestClaimsAreRateLimited(t *testing.T) {
 		t.Errorf("a claim to a released VIP posted %v, want no event", (*posted)[before:])
 	}
 }
+
+// A slowLAN counts the calls of LocalMACs, each of which takes the time cost.
+type slowLAN struct {
+	*fakeLAN
+	cost  time.Duration
+	calls int
+}
+
+func (s *slowLAN) LocalMACs(string, []vipctl.MAC) (map[vipctl.MAC]bool, error) {
+	s.calls++
+	time.Sleep(s.cost)
+	return nil, nil
+}
+
+func TestCostlyPingTargetsAreReusedWhileTheyReply(t *testing.T) {
+	for _, tt := range []struct {
+		cost    time.Duration
+		replies bool
+		want    int
+	}{
+		{time.Millisecond, true, 20},
+		{50 * time.Millisecond, true, 4},
+		{50 * time.Millisecond, false, 20},
+		{500 * time.Millisecond, true, 2},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			w, f, _ := newTestWatcher(t)
+			slow := &slowLAN{fakeLAN: f, cost: tt.cost}
+			w.kernel = slow
+			for range 20 {
+				must.Get(w.cachedPing(core.HelloLink{Link: "eth0"}, nil))(t)
+				if tt.replies {
+					w.markPingAnswered("eth0")
+				}
+				time.Sleep(time.Second)
+			}
+			if slow.calls != tt.want {
+				t.Errorf("20 pings (replies: %t) made %d listings of %v, want %d",
+					tt.replies, slow.calls, tt.cost, tt.want)
+			}
+		})
+	}
+}

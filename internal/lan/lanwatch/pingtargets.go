@@ -3,6 +3,7 @@ package lanwatch
 import (
 	"net/netip"
 	"slices"
+	"time"
 
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/lan"
@@ -11,6 +12,14 @@ import (
 
 // maxPingTargets is how many neighbours of each address family are pinged.
 const maxPingTargets = 8
+
+// Selecting the targets of a ping lists the host's interfaces and forwarding entries. While the
+// targets reply, a selection is therefore reused for pingReuseFactor times as long as it took, up
+// to maxPingReuse.
+const (
+	pingReuseFactor = 100
+	maxPingReuse    = 10 * time.Second
+)
 
 // startPing pings known hosts on the port's LAN in the background, and records a reply. h.mu must
 // be held.
@@ -30,6 +39,7 @@ func (h *helloRunner) startPing(p *lan.Port) {
 }
 
 func (h *helloRunner) recordPingReply(link core.HelloLink) {
+	h.watcher.markPingAnswered(link.Link)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.node.Port(link.Link).RecordReply(h.watcher.now(), link.Gen)
@@ -49,13 +59,25 @@ func (h *helloRunner) peerMACs(link string) (macs []vipctl.MAC) {
 	return macs
 }
 
-// cachedPing is like planPing, but its result may be up to neighbourTableTTL old.
+func (w *Watcher) markPingAnswered(link string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.linkLocked(link).pingReplied = true
+}
+
+// cachedPing is like planPing, but its result may be up to neighbourTableTTL old, or up to
+// maxPingReuse if the previous ping was answered.
 func (w *Watcher) cachedPing(link core.HelloLink, peers []vipctl.MAC) (neighbourPing, error) {
 	now := w.now()
 	w.mu.Lock()
 	state := w.linkLocked(link.Link)
 	ping := state.ping
-	isFresh := state.pingAt != 0 && now.Sub(state.pingAt) < neighbourTableTTL
+	ttl := neighbourTableTTL
+	if state.pingReplied {
+		ttl = max(ttl, min(pingReuseFactor*state.pingCost, maxPingReuse))
+	}
+	state.pingReplied = false
+	isFresh := state.pingAt != 0 && now.Sub(state.pingAt) < ttl
 	w.mu.Unlock()
 	if isFresh {
 		return ping, nil
@@ -68,6 +90,7 @@ func (w *Watcher) cachedPing(link core.HelloLink, peers []vipctl.MAC) (neighbour
 	defer w.mu.Unlock()
 	state.ping = ping
 	state.pingAt = now
+	state.pingCost = w.now().Sub(now)
 	return ping, nil
 }
 

@@ -70,6 +70,8 @@ type linkState struct {
 	tableAt     election.Instant
 	ping        neighbourPing // cached result of planPing
 	pingAt      election.Instant
+	pingCost    time.Duration      // how long planPing took
+	pingReplied bool               // a neighbour has replied to the last ping
 	shared      []vipctl.Neighbour // the list last sent to the peers
 	sharedAt    election.Instant
 	preloadedAt election.Instant // when neighbours were last preloaded into the kernel's table
