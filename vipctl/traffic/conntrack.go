@@ -9,7 +9,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
@@ -64,21 +63,25 @@ func DeleteStaleConntrack(k *kernel.Kernel, addrs []netip.Addr, isUplink func(de
 	if !hasConntrackEntries(k) {
 		return nil
 	}
-	own, err := rtnetlink.Dump("addresses", func() ([]netlink.Addr, error) {
-		return k.Netlink().AddrList(nil, netlink.FAMILY_ALL)
-	})
-	if err != nil {
-		return err
-	}
 	isLocal := map[netip.Addr]bool{}
 	for _, a := range addrs {
 		isLocal[a] = false
 	}
-	for _, a := range own {
-		addr := rtnetlink.PrefixOf(a.IPNet).Addr()
-		if _, moved := isLocal[addr]; moved {
-			isLocal[addr] = true
-		}
+	present, err := rtnetlink.Dump("addresses", func() (found []netip.Addr, err error) {
+		err = k.WithOwnConn(func(c *rtnetlink.Conn) error {
+			return c.Addresses(0, func(a rtnetlink.Address) {
+				if _, moved := isLocal[a.Prefix.Addr()]; moved {
+					found = append(found, a.Prefix.Addr())
+				}
+			})
+		})
+		return found, err
+	})
+	if err != nil {
+		return err
+	}
+	for _, a := range present {
+		isLocal[a] = true
 	}
 	isExternal := routedVia(k, isUplink)
 	_, err = flushConntrack(k, addrs, func(f flow) bool { return f.isBrokenByMove(isLocal, isExternal) })

@@ -46,7 +46,7 @@ func parseQueue(entry []byte, class bool) (device int, q vipctl.Queue, ok bool) 
 			q.QueueState = parseQueueState(value)
 		}
 	}
-	if q.Kind == "" || q.Kind == "ingress" || q.Kind == "clsact" {
+	if q.Kind == "" || isFilterOnly(q.Kind) {
 		return 0, q, false
 	}
 	if q.Class {
@@ -56,6 +56,9 @@ func parseQueue(entry []byte, class bool) (device int, q vipctl.Queue, ok bool) 
 	}
 	return device, q, true
 }
+
+// isFilterOnly reports whether a kind of qdisc holds filters and no frames.
+func isFilterOnly(kind string) bool { return kind == "ingress" || kind == "clsact" }
 
 func parseQueueState(stats []byte) (s vipctl.QueueState) {
 	for kind, value := range rtnetlink.Attributes(stats) {

@@ -64,7 +64,8 @@ type linkQueue struct {
 }
 
 // listQueues lists the qdiscs or classes of an interface, or of all interfaces if device is 0. With
-// includeInvisible, it also lists the default qdiscs that the kernel creates inside others.
+// includeInvisible, it also lists the default qdiscs that the kernel creates inside others. It
+// omits interfaces without a queue, such as those of containers.
 func listQueues(k *kernel.Kernel, kind uint16, device int, includeInvisible bool) ([]linkQueue, error) {
 	body := make([]byte, sizeofTcMsg)
 	binary.NativeEndian.PutUint32(body[4:], uint32(device))
@@ -74,7 +75,9 @@ func listQueues(k *kernel.Kernel, kind uint16, device int, includeInvisible bool
 			list.Attr(tcaDumpInvisible, nil)
 		}
 		err = k.Dump(list, func(entry []byte) {
-			if device, q, ok := parseQueue(entry, kind == unix.RTM_GETTCLASS); ok {
+			device, q, ok := parseQueue(entry, kind == unix.RTM_GETTCLASS)
+			isQueueless := q.Kind == "noqueue" && q.Parent == vipctl.RootQueue
+			if ok && !isQueueless {
 				out = append(out, linkQueue{device, q})
 			}
 		})
@@ -118,6 +121,10 @@ var stackedKinds = []string{"vlan", "macvlan", "macvtap", "ipvlan", "ipvtap", "m
 // yet.
 const drainPollInterval = time.Millisecond
 
+// drainPollBackoff is the minimum ratio of the pause between two polls to the duration of a poll,
+// which lists the qdiscs of all interfaces while the kernel blocks network configuration changes.
+const drainPollBackoff = 3
+
 // WaitForQueuedFrames waits until all frames currently queued on the named interfaces and their
 // lower interfaces have been sent. If a queue can reorder frames, WaitForQueuedFrames waits until
 // it is empty. If all queues are already empty, WaitForQueuedFrames needs only one netlink request.
@@ -157,16 +164,19 @@ func drainLevel(ctx context.Context, k *kernel.Kernel, devices []int) error {
 	if err != nil {
 		return err
 	}
+	pause := drainPollInterval
 	for now := initial; ; {
 		if !slices.ContainsFunc(devices, func(i int) bool { return !now[i].isDrained(initial[i]) }) {
 			return nil
 		}
-		if !syncx.Sleep(ctx, drainPollInterval) {
+		if !syncx.Sleep(ctx, pause) {
 			return fmt.Errorf("wait for queues to drain: %w", ctx.Err())
 		}
+		start := time.Now()
 		if now, err = rootQueues(k); err != nil {
 			return err
 		}
+		pause = max(drainPollInterval, drainPollBackoff*time.Since(start))
 	}
 }
 
@@ -189,7 +199,7 @@ func allEmpty(queues map[int]rootQueue) bool {
 	return true
 }
 
-// rootQueues returns the root qdisc of every interface, by interface index.
+// rootQueues returns the root qdisc of every interface that has a queue, by interface index.
 func rootQueues(k *kernel.Kernel) (map[int]rootQueue, error) {
 	queues, err := listQueues(k, unix.RTM_GETQDISC, 0, false)
 	if err != nil {
@@ -222,10 +232,18 @@ func WatchQueues(ctx context.Context, k *kernel.Kernel, changed func()) error {
 		Groups: []uint{unix.RTNLGRP_TC},
 		Look:   resync,
 		Hear: func(m syscall.NetlinkMessage) error {
-			if m.Header.Type >= unix.RTM_NEWQDISC && m.Header.Type <= unix.RTM_DELTCLASS {
+			if affectsEgressQueue(m) {
 				changed()
 			}
 			return nil
 		},
 	}.Run(ctx)
+}
+
+// affectsEgressQueue reports whether a notification may be about a qdisc or class that queues
+// outgoing frames. The ingress and clsact qdiscs do not, and each new container can add one.
+func affectsEgressQueue(m syscall.NetlinkMessage) bool {
+	isQdiscOrClass := m.Header.Type >= unix.RTM_NEWQDISC && m.Header.Type <= unix.RTM_DELTCLASS
+	attrs := m.Data[min(sizeofTcMsg, len(m.Data)):]
+	return isQdiscOrClass && !isFilterOnly(unix.ByteSliceToString(rtnetlink.NestedAttr(attrs, tcaKind)))
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/binary"
 	"slices"
+	"syscall"
 	"testing"
 	"time"
 
@@ -229,6 +230,18 @@ func TestFollowQueues(t *testing.T) {
 	stop()
 	if err := <-ended; err != nil {
 		t.Errorf("WatchQueues() after cancellation = %v, want nil", err)
+	}
+}
+
+func TestOnlyEgressQueuesCauseAMeasurement(t *testing.T) {
+	for kind, want := range map[string]bool{"tbf": true, "noqueue": true, "": true, "clsact": false, "ingress": false} {
+		m := syscall.NetlinkMessage{
+			Header: syscall.NlMsghdr{Type: syscall.RTM_NEWQDISC},
+			Data:   append(make([]byte, sizeofTcMsg), attribute(tcaKind, []byte(kind+"\x00"))...),
+		}
+		if got := affectsEgressQueue(m); got != want {
+			t.Errorf("affectsEgressQueue(new qdisc %q) = %t, want %t", kind, got, want)
+		}
 	}
 }
 
