@@ -15,6 +15,10 @@ import (
 const (
 	// keepalivedScanInterval is the minimum time between two searches for keepalived.
 	keepalivedScanInterval = 5 * time.Second
+	// A search reads the name of every process. After a slow search, the next one waits
+	// keepalivedScanBackoff times as long, but at most maxKeepalivedScanInterval.
+	keepalivedScanBackoff     = 100
+	maxKeepalivedScanInterval = time.Minute
 	// keepalivedScanWait is how long a status waits for a search, which reads files and so can hang.
 	keepalivedScanWait = 200 * time.Millisecond
 )
@@ -24,10 +28,10 @@ const (
 type keepalivedFinder struct {
 	scan func() []netip.Addr // returns the VIPs of the keepalived processes on this host
 
-	mu        sync.Mutex
-	vips      []string  // the result of the last scan
-	scannedAt time.Time // when that scan ended
-	scanning  bool
+	mu       sync.Mutex
+	vips     []string  // the result of the last scan
+	nextScan time.Time // the earliest start of the next scan
+	scanning bool
 }
 
 // describe names keepalived in the problems about its VIPs. Deleting such an address does not help,
@@ -62,18 +66,20 @@ func (k *keepalivedFinder) recentVIPs() []string {
 func (k *keepalivedFinder) startScan() <-chan struct{} {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.scanning || time.Since(k.scannedAt) < keepalivedScanInterval {
+	if k.scanning || time.Now().Before(k.nextScan) {
 		return nil
 	}
 	k.scanning = true
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
+		start := time.Now()
 		vips := humanize.Strings(k.scan())
+		pause := min(keepalivedScanBackoff*time.Since(start), maxKeepalivedScanInterval)
 		k.mu.Lock()
 		defer k.mu.Unlock()
 		k.vips = vips
-		k.scannedAt = time.Now()
+		k.nextScan = time.Now().Add(max(pause, keepalivedScanInterval))
 		k.scanning = false
 	}()
 	return done

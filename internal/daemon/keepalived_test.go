@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/quorate/quorate/internal/nodestatus"
 )
@@ -47,6 +48,24 @@ func TestStatusDoesNotWaitForKeepalivedScan(t *testing.T) {
 		k.describe(s)
 		if s.Problems[0] != "manual" {
 			t.Errorf("describe() with a hung scan gave %q, want the problem unchanged", s.Problems)
+		}
+	})
+}
+
+func TestSlowKeepalivedScanRunsLessOften(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		scans := 0
+		k := keepalivedFinder{scan: func() []netip.Addr {
+			scans++
+			time.Sleep(150 * time.Millisecond)
+			return nil
+		}}
+		for range 60 {
+			k.describe(statusWithManualVIPs("10.0.0.200"))
+			time.Sleep(time.Second)
+		}
+		if scans != 4 {
+			t.Errorf("a scan of 150 ms ran %d times in a minute, want 4", scans)
 		}
 	})
 }

@@ -13,6 +13,7 @@ import (
 	"net/netip"
 	"os"
 	"slices"
+	"sync"
 
 	"github.com/quorate/quorate/election/peerlink"
 	"github.com/quorate/quorate/fsm"
@@ -24,6 +25,7 @@ import (
 	"github.com/quorate/quorate/internal/host"
 	"github.com/quorate/quorate/internal/initsys"
 	"github.com/quorate/quorate/internal/keepalived"
+	"github.com/quorate/quorate/internal/util/slicesx"
 	"github.com/quorate/quorate/vipctl/fence"
 	"github.com/quorate/quorate/vipctl/kernel"
 )
@@ -152,7 +154,8 @@ func (r *Result) checkGroups(cfg *config.Config, links []config.Link) {
 // quorate is configured to take over. Such addresses are expected during a migration, so each one
 // produces a warning instead of an error.
 func (r *Result) excludeKeepalivedVIPs(cfg *config.Config, links []config.Link) []config.Link {
-	keepalivedAddrs := keepalived.RunningAddresses()
+	keepalivedAddrs := sync.OnceValue(keepalived.RunningAddresses) // reads the name of every process
+	isVIP := slicesx.Set(cfg.Document.Addrs())
 	var held []netip.Addr
 	serves := func(l config.Link, addr netip.Addr) bool {
 		return slices.ContainsFunc(cfg.Document.Groups, func(g fsm.Group) bool {
@@ -162,10 +165,10 @@ func (r *Result) excludeKeepalivedVIPs(cfg *config.Config, links []config.Link) 
 	}
 	for _, l := range links {
 		for _, a := range l.Addresses {
-			if !a.Permanent || l.Loopback {
+			if !a.Permanent || l.Loopback || !isVIP[a.Prefix.Addr()] {
 				continue
 			}
-			if addr := a.Prefix.Addr(); slices.Contains(keepalivedAddrs, addr) && serves(l, addr) {
+			if addr := a.Prefix.Addr(); serves(l, addr) && slices.Contains(keepalivedAddrs(), addr) {
 				held = append(held, addr)
 				r.warnAboutKeepalived(cfg, a.Prefix, l.Name)
 			}
