@@ -46,29 +46,45 @@ const resetStates = 1<<unix.BPF_TCP_ESTABLISHED | 1<<unix.BPF_TCP_SYN_SENT | 1<<
 // nil, which matches any interface.
 func resolveZones(k *kernel.Kernel, addrs []netip.Addr) (map[netip.Addr][]int, error) {
 	linksByAddr := make(map[netip.Addr][]int, len(addrs))
-	var links map[int]kernel.LinkInfo
+	byZone := map[string][]int{}
 	for _, a := range addrs {
-		if a.Zone() == "" {
+		zone := a.Zone()
+		if zone == "" {
 			linksByAddr[a] = nil
 			continue
 		}
-		if links == nil {
+		if byZone[zone] == nil {
 			var err error
-			if links, err = k.Links(); err != nil {
+			if byZone[zone], err = zoneIndexes(k, zone); err != nil {
 				return nil, err
 			}
 		}
 		plain := a.WithZone("")
-		// Add a placeholder in case no interface matches the zone, because an empty list would
-		// match every interface.
-		linksByAddr[plain] = append(linksByAddr[plain], noDevice)
-		for index, l := range links {
-			if l.Name == a.Zone() || slices.Contains(l.AltNames, a.Zone()) || links[l.VirtualOn].Name == a.Zone() {
-				linksByAddr[plain] = append(linksByAddr[plain], index)
-			}
-		}
+		linksByAddr[plain] = append(linksByAddr[plain], byZone[zone]...)
 	}
 	return linksByAddr, nil
+}
+
+// zoneIndexes returns the indexes of the named interface and of the virtual MAC interfaces on it.
+func zoneIndexes(k *kernel.Kernel, zone string) ([]int, error) {
+	link, err := k.Link(zone)
+	if errors.Is(err, kernel.ErrNoLink) {
+		return []int{noDevice}, nil // an empty list would match every interface
+	}
+	if err != nil {
+		return nil, err
+	}
+	macvlans, err := k.DevicesOfKind("macvlan")
+	if err != nil {
+		return nil, err
+	}
+	indexes := []int{link.Index}
+	for _, l := range macvlans {
+		if kernel.InfoOf(l.Attrs()).VirtualOn == link.Index {
+			indexes = append(indexes, l.Attrs().Index)
+		}
+	}
+	return indexes, nil
 }
 
 // noDevice is an index that matches no interface.

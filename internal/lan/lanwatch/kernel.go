@@ -71,7 +71,7 @@ func (k lanKernelAdapter) LocalMACs(link string, remote []vipctl.MAC) (map[vipct
 	if err != nil {
 		return nil, err
 	}
-	links, err := rtnetlink.Dump("interfaces", k.kernel.Netlink().LinkList)
+	links, err := k.kernel.CachedDevices()
 	if err != nil {
 		return nil, err
 	}

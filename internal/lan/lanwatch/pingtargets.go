@@ -13,9 +13,8 @@ import (
 // maxPingTargets is how many neighbours of each address family are pinged.
 const maxPingTargets = 8
 
-// Selecting the targets of a ping lists the host's interfaces and forwarding entries. While the
-// targets reply, a selection is therefore reused for pingReuseFactor times as long as it took, up
-// to maxPingReuse.
+// Selecting the targets of a ping lists the host's forwarding entries. While the targets reply, a
+// selection is therefore reused for pingReuseFactor times as long as it took, up to maxPingReuse.
 const (
 	pingReuseFactor = 100
 	maxPingReuse    = 10 * time.Second
