@@ -7,6 +7,8 @@ import (
 	"slices"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/util/netns"
 	"github.com/quorate/quorate/internal/util/slicesx"
@@ -16,11 +18,12 @@ import (
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
-// addForeignAddrs adds n addresses to the loopback interface, starting after first.
-func addForeignAddrs(t *testing.T, k *Kernel, first netip.Addr, n int) {
+// addForeignAddrs adds 100 addresses to the loopback interface, or renews them.
+func addForeignAddrs(t *testing.T, k *Kernel) {
 	var b rtnetlink.Batch
-	for addr := first.Next(); b.Len() < n; addr = addr.Next() {
-		address{index: netns.LoopbackIndex, prefix: netip.PrefixFrom(addr, 32), lifetime: long}.appendAdd(&b, 0)
+	for addr := ip("10.0.0.1"); b.Len() < 100; addr = addr.Next() {
+		a := address{index: netns.LoopbackIndex, prefix: netip.PrefixFrom(addr, 32), lifetime: long}
+		a.appendAdd(&b, unix.NLM_F_REPLACE)
 	}
 	must.Do(t, errors.Join(k.conn.Run(&b, true)...))
 }
@@ -28,7 +31,7 @@ func addForeignAddrs(t *testing.T, k *Kernel, first netip.Addr, n int) {
 func TestPeriodicWorkNeedsNoDump(t *testing.T) {
 	k, host, _ := newLAN(t)
 	addHostAddrs(t, host, "1")
-	addForeignAddrs(t, k, ip("10.0.0.0"), 100)
+	addForeignAddrs(t, k)
 	at := []vipctl.Address{{Link: "eth0", Prefix: vip4}}
 	rules := []fsm.Rule{{From: vip4, Table: 100}}
 	must.Do(t, errors.Join(k.AddAddresses(at, long), k.AddRules(rules)))
@@ -56,7 +59,7 @@ func TestPeriodicWorkNeedsNoDump(t *testing.T) {
 func TestCachesFollowChanges(t *testing.T) {
 	k, host, _ := newLAN(t)
 	host.WaitForIPv6(t)
-	addForeignAddrs(t, k, ip("10.0.0.0"), 100)
+	addForeignAddrs(t, k)
 	describe := func(k *Kernel) (lines []string) {
 		for _, a := range must.Get(k.CachedSnapshot())(t).addresses {
 			lines = append(lines, fmt.Sprint(a.index, a.prefix, a.label, a.flags, a.permanent))
@@ -95,7 +98,7 @@ func TestCachesFollowChanges(t *testing.T) {
 		check("`ip " + change + "`")
 	}
 	for range 60 { // renewals overflow the socket
-		addForeignAddrs(t, k, ip("10.0.0.0"), 100)
+		addForeignAddrs(t, k)
 	}
 	runIP(t, host, "address add 192.0.2.2/24 dev eth0")
 	check("a lost notification")

@@ -122,6 +122,12 @@ func (k *Kernel) Dump(list *rtnetlink.Batch, fn func(entry []byte)) error {
 	return k.conn.Dump(list, time.Time{}, fn)
 }
 
+// WithOwnConn calls f with a new netlink socket. A long dump on that socket does not delay the
+// changes of addresses, which share the Kernel's socket.
+func (k *Kernel) WithOwnConn(f func(*rtnetlink.Conn) error) error {
+	return k.InNamespace(func() error { return rtnetlink.With(f) })
+}
+
 // dump runs a dump request, retrying if it is interrupted, and returns the entries that parse
 // accepts.
 func dump[T any](

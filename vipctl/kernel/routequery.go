@@ -89,16 +89,13 @@ func addressIn(p netip.Prefix, pattern byte) netip.Addr {
 	return addr
 }
 
-// scanRoutes streams a route dump to fn, and returns rtnetlink.ErrTooSlow if the deadline passes. It
-// uses a socket of its own, so that it delays no change to an address.
+// scanRoutes streams a route dump to fn, and returns rtnetlink.ErrTooSlow if the deadline passes.
 func (k *Kernel) scanRoutes(request *rtnetlink.Batch, deadline time.Time, fn func(anyRoute)) error {
-	err := k.InNamespace(func() error {
-		return rtnetlink.With(func(c *rtnetlink.Conn) error {
-			return c.Dump(request, deadline, func(entry []byte) {
-				if r, ok := parseRouteDetails(entry); ok {
-					fn(r)
-				}
-			})
+	err := k.WithOwnConn(func(c *rtnetlink.Conn) error {
+		return c.Dump(request, deadline, func(entry []byte) {
+			if r, ok := parseRouteDetails(entry); ok {
+				fn(r)
+			}
 		})
 	})
 	// A router's table changes all the time, so another attempt would not be more consistent.
