@@ -26,7 +26,7 @@ func (s *State) PreviousOwners(group string) (owners []PreviousOwner) {
 		if e.Kind != EventOwnerChanged || e.Group != group || e.From == e.To {
 			continue
 		}
-		planned := slices.Contains(plannedMoveReasons, e.Reason)
+		planned := e.Reason.IsPlanned()
 		if !later[e.From] && (planned || e.Reason == ReasonLost) {
 			owners = append(owners, PreviousOwner{Node: e.From, Epoch: e.Index, Lost: !planned})
 		}
@@ -48,6 +48,9 @@ func (s *State) LastPlannedMoveSource(group string) (node InstanceID, epoch uint
 	}
 	return InstanceID{}, 0
 }
+
+// IsPlanned reports whether r is the reason of a planned move, in which the owner has not failed.
+func (r Reason) IsPlanned() bool { return slices.Contains(plannedMoveReasons, r) }
 
 var plannedMoveReasons = []Reason{
 	ReasonMove, ReasonDrain, ReasonShutdown, ReasonConfigChanged, ReasonPreempt, ReasonAntiAffinity, ReasonAffinity,

@@ -18,7 +18,7 @@ func (gs *Groups) OnClockJump(lost time.Duration) {
 	}
 	gs.clockJumpedAt = gs.shared.Now
 	for _, g := range gs.table.all() {
-		if g.lifecycle.isStale() {
+		if g.lifecycle.isStale() || g.handover.isWaiting() {
 			g.MarkDirty()
 		}
 	}
