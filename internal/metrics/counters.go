@@ -13,6 +13,9 @@ import (
 // Adverts counts VRRP adverts.
 type Adverts struct{ *prometheus.CounterVec }
 
+// otherVRID is the label for the virtual routers that this node does not have.
+const otherVRID = "other"
+
 // NewAdverts returns an empty set of advert counters.
 func NewAdverts() Adverts {
 	return Adverts{counterVec("vrrp_adverts_total", "VRRP adverts, by direction, virtual router and result.",
@@ -22,7 +25,7 @@ func NewAdverts() Adverts {
 // Received counts a received advert. The local argument reports whether vrid is one of this node's.
 // All other VRIDs share one label, because any host on the LAN could otherwise create 255 labels.
 func (a Adverts) Received(vrid uint8, local bool, result string) {
-	label := "other"
+	label := otherVRID
 	if local {
 		label = strconv.Itoa(int(vrid))
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/util/loglimit"
 )
 
 // A Source provides the data for the metrics. Its functions are called by only one scrape at a
@@ -112,11 +113,20 @@ func New(s Source) *Metrics {
 	return m
 }
 
-// Handler returns the HTTP handler for the metrics endpoint.
+// Handler returns the HTTP handler for the metrics endpoint. It logs a failure to gather the
+// metrics at most once a minute. It does not log a failure to send them: promhttp would report one
+// for each metric family whenever a client disconnects.
 func (m *Metrics) Handler(log *slog.Logger) http.Handler {
-	return promhttp.HandlerFor(m, promhttp.HandlerOpts{
+	var limit loglimit.Limiter
+	gather := func() ([]*dto.MetricFamily, error) {
+		all, err := m.Gather()
+		if err != nil && limit.Allow("gather") {
+			log.Warn("failed to gather some metrics", "error", err)
+		}
+		return all, err
+	}
+	return promhttp.HandlerFor(prometheus.GathererFunc(gather), promhttp.HandlerOpts{
 		DisableCompression:  true, // compression would account for a quarter of the scrape time
-		ErrorLog:            slog.NewLogLogger(log.Handler(), slog.LevelWarn),
 		ErrorHandling:       promhttp.ContinueOnError,
 		MaxRequestsInFlight: maxScrapes,
 		Timeout:             scrapeTimeout,
@@ -161,10 +171,12 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 	defer cancel()
 	out := writer(ch)
 	out.gauge(buildInfo, 1, m.source.Version)
+	// List the series first, so that none is pruned because it is newer than the status.
+	counted := m.countedLabels()
 	st, err := m.source.Status(ctx)
 	out.gauge(up, boolToFloat(err == nil))
 	if err == nil {
-		m.pruneGroups(st)
+		m.prune(counted, st)
 		m.countClaims(st)
 		if st.Election != nodestatus.ElectionVRRP {
 			m.countDrops(st)
@@ -178,22 +190,6 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 	}
 	for _, c := range m.statefulCollectors() {
 		c.Collect(ch)
-	}
-}
-
-// pruneGroups deletes the counts of groups that no longer exist.
-func (m *Metrics) pruneGroups(st nodestatus.Status) {
-	exists := make(map[string]bool, len(st.VIPs))
-	for _, v := range st.VIPs {
-		exists[v.Name] = true
-	}
-	for name := range m.groups {
-		if !exists[name] {
-			delete(m.groups, name)
-			for _, c := range []*prometheus.CounterVec{m.transitions, m.claims} {
-				c.DeletePartialMatch(prometheus.Labels{"vip": name})
-			}
-		}
 	}
 }
 

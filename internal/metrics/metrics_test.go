@@ -9,6 +9,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
@@ -99,6 +100,7 @@ func newFakeNode() *fakeNode {
 			VIPs: []nodestatus.VIPStatus{
 				{
 					Name:             "web",
+					VRRP:             &nodestatus.VRRPStatus{ID: 51},
 					Addresses:        []string{"10.0.0.200/24", "2001:db8::200/64"},
 					State:            "active",
 					LeaseRemainingMS: 231.5,
@@ -325,4 +327,54 @@ func TestLint(t *testing.T) {
 		t.Errorf("the linter reports a problem with the metric %s: %s", p.Metric, p.Text)
 	}
 	promtool(t, strings.NewReader(scrape(t, m)), "check", "metrics")
+}
+
+func TestSeriesOfDeletedObjectsDisappear(t *testing.T) {
+	f := newFakeNode()
+	m := f.metrics()
+	scrape(t, m)
+	f.status.VIPs = f.status.VIPs[1:]
+	f.status.Members = f.status.Members[:1]
+	m.Transition(core.Transition{Group: "never-scraped", To: "active"})
+	text := scrape(t, m)
+	for _, label := range []string{`vip="web"`, `vip="never-scraped"`, `vrid="51"`, `member="n2"`} {
+		if strings.Contains(text, label) {
+			t.Errorf("the scrape has series with %s, which the status no longer has; want none", label)
+		}
+	}
+	wantLines(t, text, `quorate_vrrp_adverts_total{dir="in",result="vrid-unknown",vrid="other"} 6`)
+}
+
+func TestAbortedScrapeIsNotLogged(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newFakeNode().metrics()
+		aborted := make(chan struct{})
+		m.source.Status = func(context.Context) (nodestatus.Status, error) {
+			<-aborted
+			return nodestatus.Status{}, nil
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		var log strings.Builder
+		handler := m.Handler(slog.New(slog.NewTextHandler(&log, nil)))
+		handler.ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, http.MethodGet, "/metrics", nil))
+		close(aborted)
+		synctest.Wait()
+		if log.Len() > 0 {
+			t.Errorf("an aborted scrape logged the following, want nothing:\n%s", &log)
+		}
+	})
+}
+
+func TestGatherErrorIsLoggedOnce(t *testing.T) {
+	f := newFakeNode()
+	f.status.Members = append(f.status.Members, f.status.Members[0]) // causes a duplicate series
+	var log strings.Builder
+	handler := f.metrics().Handler(slog.New(slog.NewTextHandler(&log, nil)))
+	for range 3 {
+		handler.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/metrics", nil))
+	}
+	if n := strings.Count(log.String(), "\n"); n != 1 {
+		t.Errorf("three scrapes with a duplicate series logged %d lines, want 1:\n%s", n, &log)
+	}
 }
