@@ -64,6 +64,7 @@ const (
 	Disk               ID = "disk"
 	Fabric             ID = "fabric"
 	Fence              ID = "fence"
+	FormerVIP          ID = "former-vip"
 	HostMismatch       ID = "host-mismatch"
 	InfiniBand         ID = "infiniband"
 	IPv6Disabled       ID = "ipv6-disabled"

@@ -108,6 +108,15 @@ var kernelCatalog = map[finding.ID]catalogEntry{
 		harmless: "this only reports the kernel version",
 		topic:    "install.md#requirements",
 	},
+	finding.FormerVIP: {
+		cause: "An address was removed from the cluster configuration. It stays blocked, because it could become " +
+			"a VIP again while this node is partitioned.",
+		impact: "this host cannot use the address for proxy ARP, for NAT or on its loopback interface",
+		advice: "if this host needs the address for that, run there: `ip link add unblock type bridge && " +
+			"ip address add ADDRESS dev unblock && ip route flush table local dev unblock && sleep 3; " +
+			"ip link del unblock`",
+		topic: "addresses.md#reuse-a-former-vip",
+	},
 	finding.NewDevices: {
 		cause: "The kernel has no nftables ARP support, which quorate uses to fence interfaces that are created " +
 			"while the daemon is down.",

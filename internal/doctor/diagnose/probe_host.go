@@ -72,6 +72,7 @@ func (e hostEvaluator) checkHost() {
 	}
 	e.checkKernel()
 	e.checkFence()
+	e.checkFormerVIPs()
 	e.checkDisk()
 	e.checkMemory()
 	for _, d := range e.Interfaces {
@@ -100,6 +101,21 @@ func (e hostEvaluator) checkKernel() {
 	if h.SockDestroy == doctor.Unsupported {
 		e.addHostFinding(finding.Note, finding.SockDestroy, "this kernel does not support SOCK_DESTROY")
 	}
+}
+
+// checkFormerVIPs lists the former VIPs that the node still blocks. That is only a note, because
+// every removal of a VIP leaves one.
+func (e hostEvaluator) checkFormerVIPs() {
+	former := e.FormerVIPs
+	if former == nil {
+		return
+	}
+	list := humanize.Join(former.Addresses)
+	if more := former.Count - len(former.Addresses); more > 0 {
+		list += fmt.Sprintf(" and %d more", more)
+	}
+	e.addHostFinding(finding.Note, finding.FormerVIP, "the fence still blocks %s: %s",
+		humanize.Count(former.Count, "former VIP"), list)
 }
 
 func (e hostEvaluator) checkFence() {
