@@ -104,7 +104,8 @@ func (s *Snapshot) FindUnmanaged(match func(netip.Addr) bool) ([]InterfaceAddres
 }
 
 func (k *Kernel) find(match func(*Snapshot, address) bool) ([]InterfaceAddress, error) {
-	s, err := k.Snapshot()
+	k.addressCache.invalidate() // the callers need a new dump, which also corrects the cache
+	s, err := k.CachedSnapshot()
 	if err != nil {
 		return nil, err
 	}
