@@ -6,6 +6,7 @@ import (
 	"os/exec"
 	"regexp"
 	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/quorate/quorate/tests/testutil/must"
@@ -224,5 +225,30 @@ func TestRuleErasesForwardedMark(t *testing.T) {
 			nstest.Eventually(t, fmt.Sprintf("the owner's packet from %s passes after a rule in %q", vip, hook),
 				func() bool { return n.passes(t, vip, sender(t, n.owner, vip, client, 9)) })
 		}
+	}
+}
+
+// TestOtherPacketsLeaveAtFirstRule checks that an IPv4 packet without a VIP meets one rule in each
+// chain, whether the member receives, sends or forwards it.
+func TestOtherPacketsLeaveAtFirstRule(t *testing.T) {
+	n := newNetwork(t)
+	f := openFence(t, n.member, 0)
+	setBlocklist(t, f, vip4, vip6)
+	attachAll(t, f)
+	table := regexp.MustCompile(`inet quorate-\w+`).FindString(n.member.Ruleset(t))
+	list := func() string { return n.member.NFT(t, "list table "+table) }
+	for _, chain := range regexp.MustCompile(`chain (\w+)`).FindAllStringSubmatch(list(), -1) {
+		n.member.NFT(t, fmt.Sprintf("add rule %s %s index 0 udp dport 9 counter comment after", table, chain[1]))
+		n.member.NFT(t, fmt.Sprintf("insert rule %s %s udp dport 9 counter comment before", table, chain[1]))
+	}
+	member4 := netip.MustParseAddr("192.0.2.1")
+	nstest.Eventually(t, "a packet enters every chain", func() bool {
+		sender(t, n.client, client4, member4, 9)()
+		sender(t, n.member, member4, client4, 9)()
+		sender(t, n.container, container4, client4, 9)()
+		return !strings.Contains(list(), `bytes 0 comment "before"`)
+	})
+	if got := list(); regexp.MustCompile(`bytes [1-9]\d* comment "after"`).MatchString(got) {
+		t.Errorf("packets without a VIP got past the first rule of a chain, want none:\n%s", got)
 	}
 }

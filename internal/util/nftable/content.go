@@ -92,20 +92,26 @@ func Register(offset uint32) uint32 {
 // is listed as a number, which always loads.
 const indexBit = 1 << 30
 
-// InterfaceSet returns a set of interface indexes for InterfaceNotIn.
+// InterfaceSet returns a set of interface indexes for InterfaceIn and InterfaceNotIn.
 func InterfaceSet(name string, indexes []int) Set {
 	encode := func(index int) []byte { return binaryutil.NativeEndian.PutUint32(uint32(index) ^ indexBit) }
 	return Set{Name: name, KeyType: nftables.TypeIFIndex, Keys: KeysOf(indexes, encode)}
 }
 
-// InterfaceNotIn matches a packet whose interface is not in the named InterfaceSet. device selects
-// the input or the output interface.
+// InterfaceIn matches a packet whose interface is in the named InterfaceSet. device selects the
+// input or the output interface.
+func InterfaceIn(device expr.MetaKey, set string) []expr.Any {
+	return append(loadInterface(device), &expr.Lookup{SourceRegister: unix.NFT_REG_1, SetName: set})
+}
+
+// InterfaceNotIn is the opposite of InterfaceIn.
 func InterfaceNotIn(device expr.MetaKey, set string) []expr.Any {
-	return []expr.Any{
-		&expr.Meta{Key: device, Register: unix.NFT_REG_1},
-		Bitwise(^uint32(0), indexBit),
-		&expr.Lookup{SourceRegister: unix.NFT_REG_1, SetName: set, Invert: true},
-	}
+	return append(loadInterface(device), &expr.Lookup{SourceRegister: unix.NFT_REG_1, SetName: set, Invert: true})
+}
+
+// loadInterface sets the first register to the key of a packet's interface in an InterfaceSet.
+func loadInterface(device expr.MetaKey) []expr.Any {
+	return []expr.Any{&expr.Meta{Key: device, Register: unix.NFT_REG_1}, Bitwise(^uint32(0), indexBit)}
 }
 
 // Bitwise sets the first register, which holds a 32-bit number, to register&mask ^ xor.

@@ -28,7 +28,8 @@ const OwnMark = 0x4000_0000
 // needs a marked value of its own, so these values cannot be fewer. They can be rare, however: the
 // mark includes the top bit of the minor number, whose value is saved in the bit of OwnMark.
 const (
-	forwardedMark = 0x2000_0000 | minorTopBit
+	forwardedMark = majorMarkBit | minorTopBit
+	majorMarkBit  = 0x2000_0000
 	minorTopBit   = 0x0000_8000
 	forwardedBits = forwardedMark | OwnMark // the bits that marking can change
 )
@@ -84,48 +85,80 @@ func arpContent(cfg Config) *nftable.Content {
 // A packet is this host's own if it has a VIP as its source after NAT, unless it already had one
 // when the host began to forward it. With br_netfilter, bridged packets take the forwarding path
 // too.
+//
+// Every packet of the host passes these chains, so each begins with a rule that accepts most
+// packets, and looks up each address at most once.
 func ipContent(cfg Config) *nftable.Content {
 	if len(cfg.IP) == 0 {
 		return nil
 	}
-	ipv4 := addressSet("ipv4", nftables.TypeIPAddr, cfg.IP)
-	ipv6 := addressSet("ipv6", nftables.TypeIP6Addr, cfg.IP)
-	input := nftable.Chain{Name: "input", Hook: unix.NF_INET_LOCAL_IN, Priority: beforeNAT}
-	forward := nftable.Chain{Name: "forward", Hook: unix.NF_INET_FORWARD, Priority: beforeNAT}
-	outgoing := nftable.Chain{Name: "outgoing", Hook: unix.NF_INET_POST_ROUTING, Priority: nftable.LatePriority}
-	outgoing.Rules = append(outgoing.Rules, append(isForwarded(), &expr.Verdict{Kind: expr.VerdictAccept}))
-	for _, family := range []struct {
-		protocol            byte
-		vips                nftable.Set
-		source, destination uint32 // offsets in the IP header
-	}{{unix.NFPROTO_IPV4, ipv4, 12, 16}, {unix.NFPROTO_IPV6, ipv6, 8, 24}} {
-		isFamily := metaIs(expr.MetaKeyNFPROTO, family.protocol)
-		toVIP := slices.Concat(isFamily, addressIn(family.vips, family.destination))
-		fromVIP := slices.Concat(isFamily, addressIn(family.vips, family.source))
-		input.Rules = append(input.Rules, slices.Concat(toVIP, dropUnlessCovered(expr.MetaKeyIIF)))
-		forward.Rules = append(forward.Rules, markAsForwarded(fromVIP)...)
-		outgoing.Rules = append(outgoing.Rules,
-			slices.Concat(fromVIP, dropUnlessCovered(expr.MetaKeyOIF)),
-			slices.Concat(fromVIP, markAsOwn()))
+	ipv4 := family{
+		protocol: unix.NFPROTO_IPV4, source: 12, destination: 16,
+		vips: addressSet("ipv4", nftables.TypeIPAddr, cfg.IP),
 	}
-	// A proxy's Neighbor Advertisement has the VIP only as its target.
-	const targetOffset = 48 // after the IPv6 header and the ICMPv6 header (RFC 4861, section 4.4)
+	ipv6 := family{
+		protocol: unix.NFPROTO_IPV6, source: 8, destination: 24,
+		vips: addressSet("ipv6", nftables.TypeIP6Addr, cfg.IP),
+	}
 	targets := targetSets(cfg.ARP)
-	forward.Rules = append(forward.Rules, markAsForwarded(isNeighborAdvertisement())...)
+	sets := []nftable.Set{nftable.InterfaceSet(coveredSet, cfg.Covered), ipv4.vips, ipv6.vips}
+	chains := []nftable.Chain{inputChain(ipv4, ipv6), forwardChain(ipv4, ipv6), outgoingChain(ipv4, ipv6, targets)}
+	return &nftable.Content{Sets: append(sets, targets...), Chains: append(chains, cleanupChains()...)}
+}
+
+// A family is an IP version with its VIPs.
+type family struct {
+	protocol            byte
+	source, destination uint32 // offsets in the IP header
+	vips                nftable.Set
+}
+
+func (f family) toVIP() []expr.Any {
+	return slices.Concat(metaIs(expr.MetaKeyNFPROTO, f.protocol), addressIn(f.vips, f.destination))
+}
+
+// notFromVIP matches a packet of this family whose source is not a VIP.
+func (f family) notFromVIP() []expr.Any {
+	return slices.Concat(metaIs(expr.MetaKeyNFPROTO, f.protocol), addressNotIn(f.vips, f.source))
+}
+
+// inputChain drops the packets to a VIP that arrive on an interface without the fence.
+func inputChain(ipv4, ipv6 family) nftable.Chain {
+	return nftable.Chain{Name: "input", Hook: unix.NF_INET_LOCAL_IN, Priority: beforeNAT, Rules: [][]expr.Any{
+		acceptIf(nftable.InterfaceIn(expr.MetaKeyIIF, coveredSet)),
+		slices.Concat(ipv4.toVIP(), dropUnlessCovered(expr.MetaKeyIIF)),
+		slices.Concat(ipv6.toVIP(), dropUnlessCovered(expr.MetaKeyIIF)),
+	}}
+}
+
+// forwardChain sets forwardedMark in Neighbor Advertisements and in packets from a VIP.
+func forwardChain(ipv4, ipv6 family) nftable.Chain {
+	rules := [][]expr.Any{acceptIf(ipv4.notFromVIP())}
+	rules = append(rules, markAsForwarded(isNeighborAdvertisement())...)
+	rules = append(rules, acceptIf(ipv6.notFromVIP()))
+	rules = append(rules, markAsForwarded(nil)...) // only packets from a VIP get here
+	return nftable.Chain{Name: "forward", Hook: unix.NF_INET_FORWARD, Priority: beforeNAT, Rules: rules}
+}
+
+// outgoingChain drops or marks this host's own packets from a VIP. It also marks the Neighbor
+// Advertisements for targets, because a proxy's advertisement does not have the VIP as its source.
+func outgoingChain(ipv4, ipv6 family, targets []nftable.Set) nftable.Chain {
+	const targetOffset = 48 // after the IPv6 header and the ICMPv6 header (RFC 4861, section 4.4)
+	rules := [][]expr.Any{acceptIf(ipv4.notFromVIP()), acceptIf(isForwarded())}
 	for _, set := range targets {
-		rule := slices.Concat(isNeighborAdvertisement(), addressIn(set, targetOffset), markAsOwn())
-		outgoing.Rules = append(outgoing.Rules, rule)
+		rules = append(rules, slices.Concat(isNeighborAdvertisement(), addressIn(set, targetOffset), markAsOwn()))
 	}
-	return &nftable.Content{
-		Sets:   append([]nftable.Set{nftable.InterfaceSet(coveredSet, cfg.Covered), ipv4, ipv6}, targets...),
-		Chains: append([]nftable.Chain{input, forward, outgoing}, cleanupChains()...),
+	rules = append(rules, acceptIf(ipv6.notFromVIP()))
+	rules = append(rules, dropUnlessCovered(expr.MetaKeyOIF), markAsOwn()) // only packets from a VIP get here
+	return nftable.Chain{
+		Name: "outgoing", Hook: unix.NF_INET_POST_ROUTING, Priority: nftable.LatePriority, Rules: rules,
 	}
 }
 
 // cleanupChains returns the chains that remove forwardedMark. They are separate from the chains
 // that set and read the mark, so that they run before or after those of all clusters on the host.
 func cleanupChains() []nftable.Chain {
-	rules := unmarkForwarded()
+	rules := append([][]expr.Any{acceptIf(priorityHas(majorMarkBit, 0))}, unmarkForwarded()...)
 	return []nftable.Chain{
 		// A packet must not pass for forwarded because of the priority that it starts with.
 		{Name: "cleanup_forward", Hook: unix.NF_INET_FORWARD, Priority: beforeNAT - 1, Rules: rules},
@@ -159,6 +192,11 @@ func targetSets(addrs []netip.Addr) (sets []nftable.Set) {
 func withLength(addrs []netip.Addr, length uint32) []netip.Addr {
 	hasOtherLength := func(a netip.Addr) bool { return a.Unmap().BitLen() != 8*int(length) }
 	return slices.DeleteFunc(slices.Clone(addrs), hasOtherLength)
+}
+
+// acceptIf returns a rule that ends the chain for matching packets. Other chains still see them.
+func acceptIf(match []expr.Any) []expr.Any {
+	return append(match, &expr.Verdict{Kind: expr.VerdictAccept})
 }
 
 // dropUnlessCovered drops a packet whose interface is not known to have the fence. device selects
@@ -226,11 +264,17 @@ func isNeighborAdvertisement() []expr.Any {
 
 // addressIn matches a packet whose network header has an element of set at offset.
 func addressIn(set nftable.Set, offset uint32) []expr.Any {
+	return []expr.Any{loadKey(set, offset), &expr.Lookup{SourceRegister: register, SetName: set.Name}}
+}
+
+func addressNotIn(set nftable.Set, offset uint32) []expr.Any {
+	return []expr.Any{loadKey(set, offset), &expr.Lookup{SourceRegister: register, SetName: set.Name, Invert: true}}
+}
+
+// loadKey loads a key for set from an offset in the network header.
+func loadKey(set nftable.Set, offset uint32) expr.Any {
 	length := set.KeyType.Bytes
-	return []expr.Any{
-		&expr.Payload{DestRegister: register, Base: expr.PayloadBaseNetworkHeader, Offset: offset, Len: length},
-		&expr.Lookup{SourceRegister: register, SetName: set.Name},
-	}
+	return &expr.Payload{DestRegister: register, Base: expr.PayloadBaseNetworkHeader, Offset: offset, Len: length}
 }
 
 func payloadIs(base expr.PayloadBase, offset uint32, value ...byte) []expr.Any {
