@@ -58,6 +58,7 @@ type ClusterOptions struct {
 	// node.
 	InsideProbe    bool
 	AdvertInterval time.Duration // between VRRP adverts; default 1 s
+	WithoutVRRP    bool          // omit the group's `vrrp`
 	PrivateMounts  bool          // run each daemon in its own mount namespace; see [Command]
 	Disks          bool          // put each data directory on its own [Disk]
 	MemoryCgroups  bool          // run each daemon in its own memory cgroup
@@ -219,6 +220,10 @@ func (c *Cluster) config(n *Node) string {
 	if c.opt.HTTP {
 		extra += fmt.Sprintf("http: %s:%s\n", n.Host.IPv4, HTTPPort)
 	}
+	var vrrp string
+	if !c.opt.WithoutVRRP {
+		vrrp = fmt.Sprintf("vrrp: {id: %d, priority: 254, interval: %v}", VRID, c.opt.AdvertInterval)
+	}
 	return fmt.Sprintf(`cluster: demo
 node: %s
 address: %s:7950
@@ -231,9 +236,8 @@ vips:
   %s:
     addresses: [%s]
     interface: eth0
-    vrrp: {id: %d, priority: 254, interval: %v}
-%s%s%s`, n.Name, n.Host.IPv4, strings.Join(peers, ", "), c.KeyFile, n.Data, c.opt.Lease, extra, n.Socket,
-		Group, strings.Join(vips, ", "), VRID, c.opt.AdvertInterval,
+%s%s%s%s`, n.Name, n.Host.IPv4, strings.Join(peers, ", "), c.KeyFile, n.Data, c.opt.Lease, extra, n.Socket,
+		Group, strings.Join(vips, ", "), indent(vrrp, 4),
 		indent(c.opt.ExtraGroupKeys, 4), indent(c.opt.ExtraGroups, 2), indent(c.opt.Checks, 0))
 }
 

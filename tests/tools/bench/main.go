@@ -33,6 +33,7 @@ type options struct {
 	only   string
 	limit  time.Duration
 	runs   int
+	large  hostSize
 }
 
 func main() {
@@ -45,6 +46,8 @@ func main() {
 		"with -page it must be "+strings.Join(sectionTitles(), " or ")+", and only that section is updated")
 	flag.DurationVar(&opt.limit, "time", 29*time.Minute, "time budget; a larger one allows more runs of each fault")
 	flag.IntVar(&opt.runs, "runs", 3, "minimum number of runs of each fault, even if they exceed -time")
+	flag.IntVar(&opt.large.Routes, "routes", 1_000_000, "number of foreign routes on a large host")
+	flag.IntVar(&opt.large.Interfaces, "interfaces", 500, "number of container interfaces on a large host")
 	flag.Parse()
 
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -90,7 +93,9 @@ func (r *report) measure(ctx context.Context, opt options) error {
 	if _, err := lab.CleanUpStale(); err != nil {
 		return err
 	}
-	b := &benchmark{report: r, binary: binary, started: time.Now(), limit: opt.limit, minRuns: opt.runs}
+	b := &benchmark{
+		report: r, binary: binary, started: time.Now(), limit: opt.limit, minRuns: opt.runs, largeSize: opt.large,
+	}
 	if b.logDir, err = os.MkdirTemp("", "quorate-bench-"); err != nil {
 		return err
 	}
@@ -123,12 +128,13 @@ func (r *report) measure(ctx context.Context, opt options) error {
 // A benchmark holds the state of one invocation.
 type benchmark struct {
 	*report
-	binary  string
-	started time.Time
-	limit   time.Duration
-	minRuns int // per fault
-	logDir  string
-	labs    int // number of labs created so far
+	binary    string
+	started   time.Time
+	limit     time.Duration
+	minRuns   int // per fault
+	largeSize hostSize
+	logDir    string
+	labs      int // number of labs created so far
 }
 
 // newLab creates a lab whose logs are kept until the benchmark ends.
@@ -150,14 +156,16 @@ type part struct {
 
 func (b *benchmark) parts() []part {
 	return []part{
-		{"one address, at the heartbeat of the default lease", 0.2, b.faultsAt(baseHeartbeat)},
-		{toleranceTitle, 0.27, b.tolerance},
-		{"one address, at a heartbeat of 50 ms", 0.34, b.faultsAt(fastHeartbeat)},
-		{cableTitle, 0.4, b.cable},
-		{"idle", 0.55, b.idle},
-		{"many addresses", 0.63, b.takeOvers},
-		{"a routed fabric", 0.73, b.fabric},
-		{connectionsTitle, 0.86, b.connections},
+		{"one address, at the heartbeat of the default lease", 0.16, b.faultsAt(baseHeartbeat)},
+		{toleranceTitle, 0.23, b.tolerance},
+		{"one address, at a heartbeat of 50 ms", 0.3, b.faultsAt(fastHeartbeat)},
+		{cableTitle, 0.34, b.cable},
+		{"idle", 0.46, b.idle},
+		{"many addresses", 0.54, b.takeOvers},
+		{"a routed fabric", 0.61, b.fabric},
+		{packetsTitle, 0.64, b.packets},
+		{largeTitle, 0.74, b.large},
+		{connectionsTitle, 0.87, b.connections},
 		{pausesTitle, 1, b.pauses},
 	}
 }

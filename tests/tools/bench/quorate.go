@@ -68,6 +68,14 @@ func (b *benchmark) startQuorate(ctx context.Context, heartbeat time.Duration, g
 
 // startCluster forms a cluster of the benchmarked binary in a new lab, and starts the fine probe.
 func (b *benchmark) startCluster(ctx context.Context, opt lab.ClusterOptions) (*quorate, error) {
+	return b.startPreparedCluster(ctx, opt, func(*lab.Host) error { return nil })
+}
+
+// startPreparedCluster is like startCluster, but calls prepare for each node's host before the
+// daemons start.
+func (b *benchmark) startPreparedCluster(
+	ctx context.Context, opt lab.ClusterOptions, prepare func(*lab.Host) error,
+) (*quorate, error) {
 	l, err := b.newLab()
 	if err != nil {
 		return nil, err
@@ -75,8 +83,16 @@ func (b *benchmark) startCluster(ctx context.Context, opt lab.ClusterOptions) (*
 	opt.Binary = b.binary
 	opt.Nice = lab.PackagedNice
 	opt.StablePeriod = stablePeriod
-	c, err := lab.StartCluster(ctx, l, opt)
+	c, err := lab.NewCluster(ctx, l, opt)
 	if err != nil {
+		return nil, errors.Join(err, l.Close())
+	}
+	for _, n := range c.Nodes {
+		if err := prepare(n.Host); err != nil {
+			return nil, errors.Join(err, l.Close())
+		}
+	}
+	if err := c.Form(ctx); err != nil {
 		return nil, errors.Join(fmt.Errorf("start quorate: %w", err), l.Close())
 	}
 	fine, err := startFineProbe(l)

@@ -36,6 +36,8 @@ type report struct {
 	Pauses  []pauseTrial `json:"pauses,omitempty"`
 	Moves   []moveTrial  `json:"moves,omitempty"`
 	Cable   []Series     `json:"cable,omitempty"`
+	Packets []packetCost `json:"packets,omitempty"`
+	Large   largeResults `json:"large,omitzero"`
 }
 
 // A Series holds repeated measurements of one metric for one contender.
@@ -102,6 +104,11 @@ func (r *report) splitBrainError() error {
 		if two := s.twoOwners(); two > 0 {
 			errs = append(errs, fmt.Errorf("pulled cable with a second network: two owners for %s",
 				formatValue(two, "ms")))
+		}
+	}
+	for _, s := range r.Large.Series {
+		if two := s.twoOwners(); two > 0 {
+			errs = append(errs, fmt.Errorf("%s, %s: two owners for %s", s.Who, s.What, formatValue(two, "ms")))
 		}
 	}
 	for _, t := range r.Pauses {

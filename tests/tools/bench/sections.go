@@ -16,6 +16,10 @@ var (
 	pausesText string
 	//go:embed connections.tmpl
 	connectionsText string
+	//go:embed packets.tmpl
+	packetsText string
+	//go:embed large.tmpl
+	largeText string
 	//go:embed results.tmpl
 	resultsText string
 )
@@ -33,6 +37,8 @@ var sections = []section{
 	{cableTitle, cableText, (*report).cableTable, (*report).cableRuns},
 	{connectionsTitle, connectionsText, (*report).moveTable, (*report).moveRuns},
 	{pausesTitle, pausesText, (*report).pauseTable, (*report).pauseRuns},
+	{packetsTitle, packetsText, (*report).packetTable, (*report).packetRuns},
+	{largeTitle, largeText, (*report).largeTable, (*report).largeRuns},
 }
 
 // sectionTitles returns the values of -only that can be combined with -page.

@@ -24,6 +24,19 @@ func TestWritePage_oneSection(t *testing.T) {
 			report{Pauses: []pauseTrial{{Who: pauseContenders[0].name, What: disturbances[0].name, DowntimeMS: 987}}},
 			"**no**; down for 987 ms",
 		},
+		packetsTitle: {
+			report{Packets: []packetCost{{Who: nameFirewall, What: trafficForwarded, Rate: 0.5, AddedNS: 987, Runs: 1}}},
+			"0.50 (+987 ns)",
+		},
+		largeTitle: {
+			report{Large: largeResults{Series: []Series{
+				{
+					Who: nameLargeHost, What: firstStart, HeartbeatMS: millis(baseHeartbeat), Size: 1,
+					Values: []float64{987},
+				},
+			}}},
+			"987 ms",
+		},
 		connectionsTitle: {
 			report{Moves: []moveTrial{{moveScenario: moveScenarios[0], DowntimeMS: 987}}},
 			"987 ms (987–987)",

@@ -280,35 +280,45 @@ func (b *benchmark) measureUsage(ctx context.Context, key Series, owner *lab.Pro
 		return err
 	}
 	for range samples {
-		var before []lab.Usage
-		all := append([]*lab.Process{owner}, others...)
-		for _, p := range all {
-			u, err := p.Usage()
-			if err != nil {
-				return err
-			}
-			before = append(before, u)
-		}
-		if err := lab.Sleep(ctx, sampleInterval); err != nil {
+		if err := b.sampleUsage(ctx, key, sampleInterval, owner, others...); err != nil {
 			return err
-		}
-		for i, p := range all {
-			u, err := p.Usage()
-			if err != nil {
-				return err
-			}
-			key.What = "idle owner"
-			if i > 0 {
-				key.What = "idle others"
-			}
-			what := key.What
-			b.add(key, roundPercent(u.CPUPercent(before[i])))
-			key.What = what + memorySuffix
-			b.add(key, float64(u.Memory>>20))
-			key.What = what + wakeupsSuffix
-			b.add(key, math.Round(u.WakeupsPerSecond(before[i])))
 		}
 	}
 	b.logf("  %s: %s done", key.Who, pluralize(key.Size, "group"))
+	return nil
+}
+
+// sampleUsage records the CPU usage and the wakeups during one interval, and the memory at its end.
+func (r *report) sampleUsage(
+	ctx context.Context, key Series, interval time.Duration, owner *lab.Process, others ...*lab.Process,
+) error {
+	var before []lab.Usage
+	all := append([]*lab.Process{owner}, others...)
+	for _, p := range all {
+		u, err := p.Usage()
+		if err != nil {
+			return err
+		}
+		before = append(before, u)
+	}
+	if err := lab.Sleep(ctx, interval); err != nil {
+		return err
+	}
+	for i, p := range all {
+		u, err := p.Usage()
+		if err != nil {
+			return err
+		}
+		key.What = "idle owner"
+		if i > 0 {
+			key.What = "idle others"
+		}
+		what := key.What
+		r.add(key, roundPercent(u.CPUPercent(before[i])))
+		key.What = what + memorySuffix
+		r.add(key, float64(u.Memory>>20))
+		key.What = what + wakeupsSuffix
+		r.add(key, math.Round(u.WakeupsPerSecond(before[i])))
+	}
 	return nil
 }
