@@ -137,6 +137,12 @@ func clsactQdisc(d device) *netlink.GenericQdisc {
 	}
 }
 
+// replace is not supported, because it would gain nothing: adding a filter next to another one and
+// deleting that one are both quick.
+func (clsact) replace(device, direction, attachedProgram, *ebpf.Program) error {
+	return errors.ErrUnsupported
+}
+
 func (c clsact) detach(d device, dir direction, a attachedProgram) error {
 	return netlink.FilterDel(&netlink.BpfFilter{FilterAttrs: netlink.FilterAttrs{
 		LinkIndex: d.index,

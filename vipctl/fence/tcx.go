@@ -74,6 +74,20 @@ func (t tcx) attach(d device, dir direction, prog *ebpf.Program, _ string) error
 	})
 }
 
+func (t tcx) replace(d device, dir direction, a attachedProgram, prog *ebpf.Program) error {
+	old, err := ebpf.NewProgramFromID(a.id)
+	if err != nil {
+		return err
+	}
+	defer old.Close()
+	return link.RawAttachProgram(link.RawAttachProgramOptions{
+		Target:  d.index,
+		Program: prog,
+		Attach:  t.attachType(dir),
+		Anchor:  link.ReplaceProgram(old),
+	})
+}
+
 func (t tcx) detach(d device, dir direction, a attachedProgram) error {
 	prog, err := ebpf.NewProgramFromID(a.id)
 	if err != nil {

@@ -21,9 +21,10 @@ import (
 // be parallel.
 func withObject(t testing.TB, object []byte, fn func()) {
 	t.Helper()
-	current := readSpec
+	currentSpec, currentObject := readSpec, bpfObject
+	bpfObject = object
 	readSpec = func() (*ebpf.CollectionSpec, error) { return parseObject(t, object), nil }
-	defer func() { readSpec = current }()
+	defer func() { readSpec, bpfObject = currentSpec, currentObject }()
 	fn()
 }
 

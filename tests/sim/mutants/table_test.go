@@ -325,6 +325,11 @@ var mutants = []mutant{
 		test: "./vipctl/fence TestPermanentVIPOnNewInterface",
 	},
 	{rule: "restore-changed-tables", body: `return false`, test: "./vipctl/fence TestStaleCopyIsReplaced"},
+	{
+		rule: "adopt-only-identical-programs",
+		body: `return old.name == name`,
+		test: "./vipctl/fence TestProgramsWithOtherMapsAreReplaced",
+	},
 	{rule: "track-uplink-changes", body: ``, test: "./vipctl/fence TestAttachAddsUplinks"},
 	{rule: "keep-newer-uplinks", body: ``, test: "./vipctl/fence TestUplinkChangesMAC"},
 	{rule: "keep-uplinks-until-configured", body: `return true`, test: "./internal/host TestEgressThroughVeth"},
