@@ -32,6 +32,12 @@ type bpfFence struct {
 	attachErr error
 }
 
+// openFence opens this cluster's fence. systemd then waits for as long as attaching at startup and
+// detaching at shutdown make progress.
+func (n *node) openFence() (*fence.Fence, error) {
+	return fence.Open(fence.Options{Tag: n.tag, Progress: newTimeoutExtender(notify)})
+}
+
 func newBPFFence(n *node, f *fence.Fence) *bpfFence {
 	return &bpfFence{Fence: f, node: n, relay: relay.New(f, n.kernel, n.tag), blocklistChanged: syncx.NewSignal()}
 }
@@ -175,7 +181,7 @@ func (n *node) teardownHost(f *fence.Fence) (manualVIPs []kernel.InterfaceAddres
 // removeStaleFence removes a BPF fence left by a previous run with different settings, because its
 // entries would never be renewed.
 func (n *node) removeStaleFence() error {
-	f, err := fence.Open(fence.Options{Tag: n.tag})
+	f, err := n.openFence()
 	if err != nil {
 		if !errors.Is(err, fence.ErrUnavailable) { // without BPF there can be no stale fence
 			n.log.Warn("failed to check for a BPF fence from a previous run", "error", err)

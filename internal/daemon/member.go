@@ -12,7 +12,6 @@ import (
 	"github.com/quorate/quorate/internal/host"
 	"github.com/quorate/quorate/internal/metrics"
 	"github.com/quorate/quorate/internal/nodestatus"
-	"github.com/quorate/quorate/vipctl/fence"
 )
 
 // A memberNode is a node of a cluster, in the role of a member or a witness.
@@ -92,7 +91,7 @@ func (n *memberNode) open() error {
 
 // openHostWithBPF opens the fence, cleans up after the previous run, and then calls openHost.
 func (n *memberNode) openHostWithBPF(a *agent.Config) error {
-	f, err := fence.Open(fence.Options{Tag: n.tag})
+	f, err := n.openFence()
 	if err != nil {
 		return err
 	}

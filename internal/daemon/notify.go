@@ -40,7 +40,7 @@ const (
 	// finalStopMessage is sent when the agent's loop has exited. It extends the systemd watchdog
 	// timeout, because the hooks of an abrupt shutdown may take longer than the unit's
 	// WatchdogSec. The watchdog is still active at that point, because the loop's last keepalive
-	// re-armed it after the shutdown began. TimeoutStopSec still bounds the shutdown.
+	// re-armed it after the shutdown began. The stop timeout still bounds the shutdown.
 	finalStopMessage = "STOPPING=1\nWATCHDOG_USEC=60000000"
 )
 

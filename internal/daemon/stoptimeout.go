@@ -49,8 +49,34 @@ func superviseStop(ctx context.Context, runner hookRunner, isHostStopping func()
 			runner.CutShortExpendable()
 		}
 		if needsTime {
-			send(fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d", stopExtension.Microseconds()))
+			send(extensionMessage())
 		}
+	}
+}
+
+// extensionMessage returns the notification that postpones systemd's start or stop timeout, and the
+// watchdog, until stopExtension from now. systemd ignores it for a timeout that ends later.
+func extensionMessage() string {
+	return fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d", stopExtension.Microseconds())
+}
+
+// A timeoutExtender extends systemd's start or stop timeout while the fence makes progress. There
+// is no timer, so that systemd still kills a daemon that is stuck. A timeoutExtender is not safe for
+// concurrent use.
+type timeoutExtender struct {
+	send func(state string)
+	last time.Time // of the last extension or, before the first one, of the creation
+}
+
+func newTimeoutExtender(send func(state string)) *timeoutExtender {
+	return &timeoutExtender{send: send, last: time.Now()}
+}
+
+// Advance implements fence.Progress.
+func (e *timeoutExtender) Advance() {
+	if time.Since(e.last) >= stopExtensionInterval {
+		e.last = time.Now()
+		e.send(extensionMessage())
 	}
 }
 

@@ -57,10 +57,9 @@ func TestSuperviseStop(t *testing.T) {
 			isHostStopping := func() bool { return time.Since(r.start) >= tt.hostStopsAfter }
 			killAfter := unitTimeout
 			superviseStop(ctx, r, isHostStopping, func(state string) {
-				var micros int64
-				must.Get(fmt.Sscanf(state, "EXTEND_TIMEOUT_USEC=%d", &micros))(t)
+				extension := parseExtension(t, state)
 				if elapsed := time.Since(r.start); elapsed < killAfter {
-					killAfter = elapsed + time.Duration(micros)*time.Microsecond
+					killAfter = elapsed + extension
 				}
 			})
 			if got := r.expendable + r.essential; got != tt.wantEnd {
@@ -74,4 +73,37 @@ func TestSuperviseStop(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestTimeoutExtender checks that systemd waits for a long detachment that begins just before the
+// stop timeout, but not for one that is stuck.
+func TestTimeoutExtender(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var killAt time.Time
+		messages := 0
+		e := newTimeoutExtender(func(state string) {
+			messages++
+			killAt = time.Now().Add(parseExtension(t, state))
+		})
+		time.Sleep(time.Hour)
+		killAt = time.Now().Add(100 * time.Millisecond)
+		for i := range 2000 {
+			time.Sleep(40 * time.Millisecond)
+			if time.Now().After(killAt) {
+				t.Fatalf("systemd kills the daemon after %d interfaces, want it to wait for all 2000", i)
+			}
+			e.Advance()
+		}
+		time.Sleep(time.Hour)
+		if messages != 40 {
+			t.Errorf("got %d extensions for 80s of progress and an hour without, want 40", messages)
+		}
+	})
+}
+
+func parseExtension(t *testing.T, state string) time.Duration {
+	t.Helper()
+	var micros int64
+	must.Get(fmt.Sscanf(state, "EXTEND_TIMEOUT_USEC=%d", &micros))(t)
+	return time.Duration(micros) * time.Microsecond
 }

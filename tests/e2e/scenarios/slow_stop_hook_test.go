@@ -47,7 +47,8 @@ func TestStopWaitsForSlowHook(t *testing.T) {
 	if got, want := string(must.Get(os.ReadFile(log))(t)), "stopped\nstarted\n"; got != want {
 		t.Errorf("the hooks logged %q, want %q", got, want)
 	}
-	if got := notifications[owner].String(); strings.Count(got, "EXTEND_TIMEOUT_USEC=") < 2 {
+	// One extension comes from detaching the fence.
+	if got := notifications[owner].String(); strings.Count(got, "EXTEND_TIMEOUT_USEC=") < 3 {
 		t.Errorf("notifications to systemd = %q, want repeated extensions of the stop timeout", got)
 	}
 }
