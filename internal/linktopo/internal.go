@@ -74,10 +74,15 @@ func isVirtualType(l netlink.Link) bool {
 func (h Host) linksInVIPSubnets() map[int]bool {
 	found := map[int]bool{}
 	for _, a := range h.Addresses {
-		next, _ := slices.BinarySearchFunc(h.VIPs, a.Prefix.Masked().Addr(), netip.Addr.Compare)
-		if next < len(h.VIPs) && a.Prefix.Contains(h.VIPs[next]) {
+		if a.SubnetContainsAny(h.VIPs) {
 			found[a.Index] = true
 		}
 	}
 	return found
+}
+
+// SubnetContainsAny reports whether the subnet of a contains one of the sorted addresses.
+func (a Address) SubnetContainsAny(sorted []netip.Addr) bool {
+	next, _ := slices.BinarySearchFunc(sorted, a.Prefix.Masked().Addr(), netip.Addr.Compare)
+	return next < len(sorted) && a.Prefix.Contains(sorted[next])
 }

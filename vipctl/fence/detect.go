@@ -2,8 +2,12 @@ package fence
 
 import (
 	"errors"
+	"fmt"
+	"time"
 
 	"github.com/vishvananda/netlink"
+	"github.com/vishvananda/netlink/nl"
+	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
@@ -30,27 +34,37 @@ func (f *Fence) checkIngressQdiscs() error {
 	if f.AttachMode() != Clsact {
 		return nil
 	}
-	devices, err := listDevices()
-	if err != nil {
-		return err
-	}
-	all, err := rtnetlink.Dump("queueing disciplines", func() ([]netlink.Qdisc, error) {
-		return netlink.QdiscList(nil)
-	})
+	indexes, err := rtnetlink.Dump("queueing disciplines", listIngressQdiscs)
 	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
 		return err
 	}
-	hasIngress := map[int]bool{}
-	for _, q := range all {
-		if q.Type() == "ingress" {
-			hasIngress[q.Attrs().LinkIndex] = true
-		}
-	}
 	var errs []error
-	for _, d := range devices {
-		if hasIngress[d.index] && d.up && !f.isGuestOnly(d) {
+	for _, index := range indexes {
+		l, err := netlink.LinkByIndex(index)
+		if errors.As(err, &netlink.LinkNotFoundError{}) {
+			continue
+		}
+		if err != nil {
+			return fmt.Errorf("query interface %d: %w", index, err)
+		}
+		if d := deviceFromLink(l); d.up && !f.isGuestOnly(d) {
 			errs = append(errs, ingressQdiscError(d))
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// listIngressQdiscs returns the indexes of the interfaces that have the ingress qdisc.
+func listIngressQdiscs() (indexes []int, err error) {
+	request := rtnetlink.DumpRequest(unix.RTM_GETQDISC, make([]byte, nl.SizeofTcMsg))
+	err = rtnetlink.With(func(c *rtnetlink.Conn) error {
+		return c.Dump(request, time.Time{}, func(entry []byte) {
+			for kind, value := range rtnetlink.Attributes(entry[nl.SizeofTcMsg:]) {
+				if kind == nl.TCA_KIND && unix.ByteSliceToString(value) == "ingress" {
+					indexes = append(indexes, int(nl.DeserializeTcMsg(entry).Ifindex))
+				}
+			}
+		})
+	})
+	return indexes, err
 }

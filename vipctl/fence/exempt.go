@@ -1,6 +1,10 @@
 package fence
 
-import "github.com/vishvananda/netlink"
+import (
+	"github.com/vishvananda/netlink"
+
+	"github.com/quorate/quorate/internal/linktopo"
+)
 
 // isExempt reports whether an interface should be left without the fence. With tcx no interface is
 // exempt, because the fence does not interfere with other programs. With clsact the fence occupies
@@ -43,6 +47,7 @@ func isBridgePort(index int) bool {
 // hasAddress reports whether an interface has an address other than IPv6 link-local ones, which
 // every interface gets. It returns true if the query fails.
 func hasAddress(index int) bool {
-	addrs, err := listAddresses(index)
-	return err != nil || len(addrs) > 0
+	found := false
+	err := forEachAddress(index, func(linktopo.Address) { found = true })
+	return err != nil || found
 }

@@ -3,13 +3,18 @@ package fence
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"os"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/cilium/ebpf"
 	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/internal/linktopo"
+	"github.com/quorate/quorate/internal/util/slicesx"
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
@@ -28,7 +33,9 @@ func (f *Fence) updateInternalLinks() error {
 	if err != nil {
 		return err
 	}
-	addrs, err := rtnetlink.Dump("addresses", func() ([]linktopo.Address, error) { return listAddresses(allInterfaces) })
+	addrs, err := rtnetlink.Dump("addresses", func() ([]linktopo.Address, error) {
+		return f.addressesInVIPSubnets(allInterfaces)
+	})
 	if err != nil {
 		return err
 	}
@@ -80,7 +87,7 @@ func (f *Fence) findInternalAround(index int) (map[uint32]uint8, error) {
 		if err != nil {
 			return nil, fmt.Errorf("query interface %d: %w", index, err)
 		}
-		found, err := listAddresses(index)
+		found, err := f.addressesInVIPSubnets(index)
 		if err != nil {
 			return nil, err
 		}
@@ -91,40 +98,66 @@ func (f *Fence) findInternalAround(index int) (map[uint32]uint8, error) {
 	return f.findInternal(links, addrs)
 }
 
+// addressesInVIPSubnets returns those addresses of one or all interfaces whose subnet contains a VIP.
+// No other address affects whether an interface is internal.
+func (f *Fence) addressesInVIPSubnets(index int) (addrs []linktopo.Address, err error) {
+	vips := f.tables.vips.Load().blocklist
+	err = forEachAddress(index, func(a linktopo.Address) {
+		if a.SubnetContainsAny(vips) {
+			addrs = append(addrs, a)
+		}
+	})
+	return addrs, err
+}
+
 // findInternal returns the map entries for the internal interfaces among links.
 func (f *Fence) findInternal(links []netlink.Link, addrs []linktopo.Address) (map[uint32]uint8, error) {
 	host := linktopo.Host{Links: links, Addresses: addrs, Uplinks: map[int]bool{}, VIPs: f.tables.vips.Load().blocklist}
 	byIndex := map[int]netlink.Link{}
 	for _, l := range links {
 		byIndex[l.Attrs().Index] = l
-		var entry uplinkEntry
-		err := f.maps[uplinksMap].Lookup(uint32(l.Attrs().Index), &entry)
-		host.Uplinks[l.Attrs().Index] = !errors.Is(err, ebpf.ErrKeyNotExist)
+		host.Uplinks[l.Attrs().Index] = f.isListedUplink(l.Attrs().Index)
 	}
-	entries, err := rtnetlink.Dump("neighbor proxies", func() ([]netlink.Neigh, error) {
-		return netlink.NeighProxyList(allInterfaces, netlink.FAMILY_ALL)
-	})
+	withEntries, err := rtnetlink.Dump("neighbor proxies", listProxyInterfaces)
 	if err != nil {
 		return nil, err
 	}
-	proxies := map[int]bool{}
-	for _, n := range entries {
-		proxies[n.LinkIndex] = true
-	}
-	isProxy := func(l netlink.Link) bool {
-		return l != nil && (proxies[l.Attrs().Index] || hasProxyARP(l.Attrs().Name))
+	proxies := slicesx.Set(withEntries) // also caches the setting of a bridge for its many ports
+	isProxy := func(index int) bool {
+		l := byIndex[index]
+		if l == nil {
+			return false
+		}
+		if _, known := proxies[index]; !known {
+			proxies[index] = hasProxyARP(l.Attrs().Name)
+		}
+		return proxies[index]
 	}
 	allProxy := hasProxyARP("all")
 	internal := map[uint32]uint8{}
 	for _, l := range host.Internal() {
 		a := l.Attrs()
 		var flags uint8
-		if allProxy || isProxy(l) || isProxy(byIndex[a.MasterIndex]) { // a bridge replies through its ports
+		if allProxy || isProxy(a.Index) || isProxy(a.MasterIndex) { // a bridge replies through its ports
 			flags = proxyFlag
 		}
 		internal[uint32(a.Index)] = flags
 	}
 	return internal, nil
+}
+
+// listProxyInterfaces returns the indexes of the interfaces that have proxy neighbor entries.
+func listProxyInterfaces() ([]int, error) {
+	const indexOffset, flagsOffset = 4, 10 // in struct ndmsg
+	header := make([]byte, unix.SizeofNdMsg)
+	header[flagsOffset] = unix.NTF_PROXY
+	found := map[int]bool{}
+	err := rtnetlink.With(func(c *rtnetlink.Conn) error {
+		return c.Dump(rtnetlink.DumpRequest(unix.RTM_GETNEIGH, header), time.Time{}, func(entry []byte) {
+			found[int(rtnetlink.Uint32(entry[indexOffset:]))] = true
+		})
+	})
+	return slices.Collect(maps.Keys(found)), err
 }
 
 // hasProxyARP reports whether proxy_arp is set for the named interface. Proxy Neighbor Discovery

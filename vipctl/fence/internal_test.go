@@ -64,3 +64,16 @@ func TestProxyForContainer(t *testing.T) {
 		})
 	}
 }
+
+func TestProxyEntryMarksInternalLink(t *testing.T) {
+	s := newStandby(t, 0)
+	s.run(t, "ip link add c0 type veth peer name c1", "ip link set c0 up", "ip link set c1 up",
+		"ip neigh add proxy "+vip6.String()+" dev c0")
+	s.host.Run(t, s.fence.updateInternalLinks)
+	flags := must.Get(readSmallMap[uint32, uint8](s.fence.maps[internalMap]))(t)
+	for name, want := range map[string]uint8{"c0": proxyFlag, "c1": 0} {
+		if got := flags[uint32(indexOf(t, s.host, name))]; got != want {
+			t.Errorf("with a proxy entry on c0, the flags of %s = %d, want %d", name, got, want)
+		}
+	}
+}

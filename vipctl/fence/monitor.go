@@ -194,7 +194,8 @@ func (mon *monitor) reconcileAndNotify(d device) {
 // whether anything changed. It also updates the uplinks if the interface is new or changed.
 func (mon *monitor) reconcile(d device, event *AttachEvent) (changed bool) {
 	prev, known := mon.devices[d.index]
-	if !known || prev.mac != d.mac || prev.master != d.master {
+	isNewOrChanged := !known || prev.mac != d.mac || prev.master != d.master
+	if isNewOrChanged && mon.f.mayBeUplink(d) {
 		mon.f.updateUplink(d.index)
 	}
 	s, attached, err := mon.f.attachUnlessInactive(d)

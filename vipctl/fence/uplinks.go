@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net"
 
+	"github.com/cilium/ebpf"
 	"github.com/vishvananda/netlink"
 
 	"github.com/quorate/quorate/internal/linktopo"
@@ -102,6 +103,20 @@ func (f *Fence) keepRecentUplinks(wanted map[uint32]uplinkEntry) {
 		entry.MAC = mac
 		wanted[index] = entry
 	}
+}
+
+// mayBeUplink reports whether updateUplink could change the entry of d. It spares each veth and tap
+// interface several queries. Such an interface never makes its master an uplink either.
+func (f *Fence) mayBeUplink(d device) bool {
+	return !d.guest || d.pointToPoint || f.isListedUplink(d.index)
+}
+
+// isListedUplink reports whether an interface is in the uplinks map. It returns true if the lookup
+// fails.
+func (f *Fence) isListedUplink(index int) bool {
+	var entry uplinkEntry
+	err := f.maps[uplinksMap].Lookup(uint32(index), &entry)
+	return !errors.Is(err, ebpf.ErrKeyNotExist)
 }
 
 // maxMasterDepth is the kernel's limit on nested interfaces (MAX_NEST_DEV).
