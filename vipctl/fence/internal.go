@@ -3,18 +3,13 @@ package fence
 import (
 	"errors"
 	"fmt"
-	"maps"
 	"os"
-	"slices"
 	"strings"
-	"time"
 
 	"github.com/cilium/ebpf"
 	"github.com/vishvananda/netlink"
-	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/internal/linktopo"
-	"github.com/quorate/quorate/internal/util/slicesx"
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
@@ -118,11 +113,10 @@ func (f *Fence) findInternal(links []netlink.Link, addrs []linktopo.Address) (ma
 		byIndex[l.Attrs().Index] = l
 		host.Uplinks[l.Attrs().Index] = f.isListedUplink(l.Attrs().Index)
 	}
-	withEntries, err := rtnetlink.Dump("neighbor proxies", listProxyInterfaces)
+	proxies, err := rtnetlink.ProxyInterfaces() // also caches the setting of a bridge for its many ports
 	if err != nil {
 		return nil, err
 	}
-	proxies := slicesx.Set(withEntries) // also caches the setting of a bridge for its many ports
 	isProxy := func(index int) bool {
 		l := byIndex[index]
 		if l == nil {
@@ -144,20 +138,6 @@ func (f *Fence) findInternal(links []netlink.Link, addrs []linktopo.Address) (ma
 		internal[uint32(a.Index)] = flags
 	}
 	return internal, nil
-}
-
-// listProxyInterfaces returns the indexes of the interfaces that have proxy neighbor entries.
-func listProxyInterfaces() ([]int, error) {
-	const indexOffset, flagsOffset = 4, 10 // in struct ndmsg
-	header := make([]byte, unix.SizeofNdMsg)
-	header[flagsOffset] = unix.NTF_PROXY
-	found := map[int]bool{}
-	err := rtnetlink.With(func(c *rtnetlink.Conn) error {
-		return c.Dump(rtnetlink.DumpRequest(unix.RTM_GETNEIGH, header), time.Time{}, func(entry []byte) {
-			found[int(rtnetlink.Uint32(entry[indexOffset:]))] = true
-		})
-	})
-	return slices.Collect(maps.Keys(found)), err
 }
 
 // hasProxyARP reports whether proxy_arp is set for the named interface. Proxy Neighbor Discovery

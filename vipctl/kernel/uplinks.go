@@ -4,7 +4,6 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/internal/linktopo"
@@ -86,18 +85,10 @@ func (k *Kernel) isEnabled(version, device, name string) bool {
 
 // linksWithProxyEntries returns the indexes of the interfaces that have proxy neighbor entries (ip
 // neigh add proxy).
-func (k *Kernel) linksWithProxyEntries() (map[int]bool, error) {
-	links := map[int]bool{}
-	for _, family := range []int{unix.AF_INET, unix.AF_INET6} {
-		list, err := rtnetlink.Dump("neighbour proxies", func() ([]netlink.Neigh, error) {
-			return k.nl.NeighProxyList(0, family)
-		})
-		if err != nil {
-			return nil, err
-		}
-		for _, n := range list {
-			links[n.LinkIndex] = true
-		}
-	}
-	return links, nil
+func (k *Kernel) linksWithProxyEntries() (links map[int]bool, err error) {
+	err = k.InNamespace(func() error {
+		links, err = rtnetlink.ProxyInterfaces()
+		return err
+	})
+	return links, err
 }

@@ -54,6 +54,21 @@ func (c *Conn) ForwardingEntries(fn func(netlink.Neigh)) error {
 	return c.Dump(DumpRequest(unix.RTM_GETNEIGH, neighbourHeader(unix.AF_BRIDGE, 0)), time.Time{}, parseNeighbours(fn))
 }
 
+// ProxyInterfaces returns the indexes of the interfaces in the calling thread's network namespace that
+// have proxy neighbour entries (ip neigh add proxy).
+func ProxyInterfaces() (map[int]bool, error) {
+	const flagsOffset = 10 // in struct ndmsg
+	header := neighbourHeader(unix.AF_UNSPEC, 0)
+	header[flagsOffset] = unix.NTF_PROXY
+	request := DumpRequest(unix.RTM_GETNEIGH, header)
+	found := map[int]bool{}
+	record := parseNeighbours(func(n netlink.Neigh) { found[n.LinkIndex] = true })
+	_, err := Dump("neighbour proxies", func() (none []struct{}, err error) {
+		return nil, With(func(c *Conn) error { return c.Dump(request, time.Time{}, record) })
+	})
+	return found, err
+}
+
 // neighbourHeader returns a struct ndmsg.
 func neighbourHeader(family byte, index int) []byte {
 	header := make([]byte, unix.SizeofNdMsg)

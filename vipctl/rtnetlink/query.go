@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 )
 
@@ -40,6 +41,19 @@ func InterfaceIndex(name string) (int, error) {
 	c := Conn{fd: fd} // Index needs no buffer and no socket options
 	defer c.Close()
 	return c.Index(name)
+}
+
+// IndexByPrimaryName is like InterfaceIndex, but accepts the same names as net.InterfaceByName. It
+// returns ENODEV for an alternative name or an address label.
+func IndexByPrimaryName(name string) (int, error) {
+	link, err := netlink.LinkByName(name)
+	if errors.As(err, &netlink.LinkNotFoundError{}) || err == nil && link.Attrs().Name != name {
+		return 0, unix.ENODEV
+	}
+	if err != nil {
+		return 0, err
+	}
+	return link.Attrs().Index, nil
 }
 
 // An Address is an IP address on an interface, as the kernel reports it.
