@@ -2,14 +2,9 @@ package raftnode
 
 import (
 	"cmp"
-	"context"
 	"fmt"
-	"os"
-	"path/filepath"
 	"sync"
 	"time"
-
-	"github.com/quorate/quorate/internal/util/syncx"
 )
 
 // DiskHealth describes the disk that holds the data directory. The zero value means healthy.
@@ -96,44 +91,4 @@ func (m *diskMonitor) updateHealthLocked() {
 	if !same {
 		m.onChange(h)
 	}
-}
-
-// An idle cluster may not write to its log for weeks, so each node periodically probes whether its
-// disk is writable. The other nodes depend on its vote if one of them fails.
-const (
-	probeInterval      = 5 * time.Second
-	probeRetryInterval = 500 * time.Millisecond // the delay after a failed probe
-	// The temporary file used to test whether the disk is writable.
-	fileProbe = "room"
-	// Bytes; exceeds any single growth of the Raft log file.
-	probeSize = 256 << 10
-)
-
-// probeData is the data that a disk write test uses. It is never modified, so it occupies no
-// physical memory.
-var probeData [probeSize]byte
-
-// runProbes probes the disk periodically until ctx is done. A hung disk can block it forever, so
-// callers must not wait for it to return.
-func (m *diskMonitor) runProbes(ctx context.Context, dir string) {
-	probe := func() error { return probeWrite(filepath.Join(dir, fileProbe)) }
-	record := func(err error, _ time.Duration) { m.probeErr = err }
-	for pause := probeInterval; syncx.Sleep(ctx, pause); {
-		pause = syncx.AlignedDelay(probeInterval)
-		if err := m.track(probe, record); err != nil {
-			pause = probeRetryInterval
-		}
-	}
-}
-
-// probeWrite returns an error if the disk does not accept writes. The file is truncated before the
-// sync, so only one byte is physically written.
-func probeWrite(path string) error {
-	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(probeData[:])
-	err = cmp.Or(err, f.Truncate(1), f.Sync())
-	return cmp.Or(err, f.Close(), os.Remove(path))
 }
