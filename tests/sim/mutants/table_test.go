@@ -156,6 +156,7 @@ var mutants = []mutant{
 	},
 	{rule: "unconfirmed-only-if-configured", body: `return true`},
 	{rule: "detect-witness-rollback", body: `return nil`, test: "./internal/cluster TestWitnessRemembers"},
+	{rule: "verify-log-entries", body: `return nil`, test: "./election/raftnode TestFlippedBitInLog"},
 	{rule: "detect-diverged-log", body: `return nil`, test: "./election/raftnode TestDivergedLogIsDetected"},
 	{rule: "list-unconfirmed-holders", body: ``, test: "./tests/sim TestUnconfirmedHold"},
 	{rule: "await-unconfirmed-holder", body: `return nil`, test: "./tests/sim TestUnconfirmedHold"},
