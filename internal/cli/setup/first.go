@@ -192,7 +192,7 @@ type LocalAddr struct {
 // addresses.
 func LocalAddrs(links []config.Link) ([]LocalAddr, error) {
 	defaultRoutes, err := rtnetlink.Dump("this host's routes", func() (found []netlink.Route, err error) {
-		err = netlink.RouteListFilteredIter(netlink.FAMILY_ALL, nil, 0, func(r netlink.Route) (more bool) {
+		err = netlink.RouteListFilteredIter(netlink.FAMILY_ALL, &netlink.Route{}, 0, func(r netlink.Route) (more bool) {
 			if r.Dst == nil || r.Dst.IP.IsUnspecified() {
 				found = append(found, r)
 			}
