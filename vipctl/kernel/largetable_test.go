@@ -122,6 +122,7 @@ func TestChangedRouteIsMissing(t *testing.T) {
 			addHostAddrs(t, host, "1")
 			routes := []fsm.Route{r}
 			must.Do(t, k.AddRoutes(routes, nil))
+			k.tableOf(newRouteKey(r)).nextRefreshAt = time.Now().Add(time.Hour) // as in a large table
 			runIP(t, host, "route "+change)
 			before := listRoutes(t, host, vipctl.Address{Prefix: r.To})
 			if missing := must.Get(snapshot(t, k).FindMissing(nil, routes, nil))(t); missing.Empty() {
@@ -153,9 +154,8 @@ func TestUnusedRouteBetweenRefreshes(t *testing.T) {
 	routes := []fsm.Route{{To: pfx("2001:1:1::/48"), Via: ip("2001:db8::fe"), Metric: 2000}}
 	table := k.tableOf(newRouteKey(routes[0]))
 	table.nextRefreshAt = time.Now().Add(time.Hour)
-	got := countDumps(t, host, func() error {
-		return errors.Join(k.AddRoutes(routes, nil), checkNothingMissing(k, nil, routes, nil))
-	})
+	must.Do(t, errors.Join(k.AddRoutes(routes, nil), checkNothingMissing(k, nil, routes, nil)))
+	got := countDumps(t, host, func() error { return checkNothingMissing(k, nil, routes, nil) })
 	if got.Routes != 0 {
 		t.Errorf("%d route dumps before the next refresh is due, want 0", got.Routes)
 	}
@@ -190,6 +190,7 @@ func TestFindHostRoutes(t *testing.T) {
 		{route: fsm.Route{To: pfx("12.0.0.0/8")}},
 		{route: fsm.Route{To: pfx("10.1.0.0/16"), Table: 7}, want: "10.1.0.0/16"},
 		{route: fsm.Route{To: pfx("10.1.0.0/16"), Table: 8}},
+		{route: fsm.Route{To: pfx("192.0.2.1/32")}, needsAll: true}, // a local address
 		{nextHop: "192.0.2.254", want: "192.0.2.0/24"},
 		{nextHop: "2001:db8::fe", want: "2001:db8::/64"},
 		{nextHop: "10.2.0.1", want: "10.2.0.0/16", needsAll: true},

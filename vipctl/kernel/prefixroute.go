@@ -166,7 +166,7 @@ func (k *Kernel) deletePrefixRoutes(s *Snapshot, removed []address) {
 	var b rtnetlink.Batch
 	for r := range unused {
 		r.appendRequest(&b, unix.RTM_DELROUTE, 0)
-		delete(k.tableOf(r.key).routes, r)
+		k.tableOf(r.key).forget(r)
 	}
 	k.conn.Run(&b, false)
 }

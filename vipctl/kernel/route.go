@@ -172,7 +172,7 @@ func (r route) add(k *Kernel, flags uint16) error {
 func (r route) delete(k *Kernel) error {
 	err := r.request(k, unix.RTM_DELROUTE, 0)
 	if err == nil {
-		delete(k.tableOf(r.key).routes, r)
+		k.tableOf(r.key).forget(r)
 	}
 	return err
 }
@@ -254,14 +254,13 @@ func (k *Kernel) AddRoutes(routes []fsm.Route, addrs []vipctl.Address) error {
 	if err != nil {
 		return err
 	}
-	reloaded := tableSet{}
 	var added []route
 	for _, r := range routes {
 		want, err := s.resolveRoute(r, addrs)
 		if err != nil {
 			return errors.Join(fmt.Errorf("route to %s: %w", r, err), deleteEntries(k, added))
 		}
-		isNew, err := s.ensureRoute(r, want, reloaded)
+		isNew, err := s.ensureRoute(r, want)
 		if isNew {
 			added = append(added, want)
 		}
@@ -274,7 +273,7 @@ func (k *Kernel) AddRoutes(routes []fsm.Route, addrs []vipctl.Address) error {
 
 // ensureRoute makes want the only route that is installed for r. isNew is true if the call may have
 // added the route.
-func (s *Snapshot) ensureRoute(r fsm.Route, want route, reloaded tableSet) (isNew bool, err error) {
+func (s *Snapshot) ensureRoute(r fsm.Route, want route) (isNew bool, err error) {
 	table := s.k.tableOf(want.key)
 	if s.k.confirmRoute(want) {
 		table.routes[want] = true
@@ -293,7 +292,7 @@ func (s *Snapshot) ensureRoute(r fsm.Route, want route, reloaded tableSet) (isNe
 			return mayHaveSucceeded(err), err
 		}
 	}
-	if err := reloaded.once(table, table.reload); err != nil || table.routes[want] {
+	if err := s.reloadedTables.once(table, table.reload); err != nil || table.routes[want] {
 		return false, err
 	}
 	// NLM_F_REPLACE could replace a prefix route with the same key instead.
@@ -336,9 +335,9 @@ func routeError(r fsm.Route, err error) error {
 	return fmt.Errorf("add the route to %s: %s%w", r, hint, err)
 }
 
-// RemoveRoutes removes routes in reverse order. It returns nil only after the kernel has confirmed
-// each deletion, or a dump has shown that the route is gone. It touches only routes marked with
-// Protocol, and a nonexistent route is not an error.
+// RemoveRoutes removes routes in reverse order. It returns nil only if the kernel has confirmed each
+// deletion, or a recent dump lacked the route and this Kernel has not added the route since. It
+// touches only routes marked with Protocol, and a nonexistent route is not an error.
 func (k *Kernel) RemoveRoutes(routes []fsm.Route) error {
 	k.configMu.Lock()
 	defer k.configMu.Unlock()

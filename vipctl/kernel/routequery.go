@@ -42,6 +42,10 @@ func parseRouteDetails(entry []byte) (anyRoute, bool) {
 	if !ok {
 		return anyRoute{}, false
 	}
+	// IPv4 merges the local table into the main table, and a lookup then reports the latter.
+	if r.key.table == unix.RT_TABLE_MAIN && (entry[7] == unix.RTN_LOCAL || entry[7] == unix.RTN_BROADCAST) {
+		r.key.table = unix.RT_TABLE_LOCAL
+	}
 	isDirect := entry[7] == unix.RTN_UNICAST && r.device != 0 && !r.via.IsValid()
 	return anyRoute{route: r, protocol: entry[5], isDirect: isDirect}, true
 }

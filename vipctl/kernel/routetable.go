@@ -2,6 +2,7 @@ package kernel
 
 import (
 	"errors"
+	"maps"
 	"runtime"
 	"time"
 
@@ -42,7 +43,9 @@ type routeTable struct {
 	k  *Kernel
 	id tableID
 	// routes is the result of the last dump, with the Kernel's own changes since then.
-	routes        map[route]bool
+	routes map[route]bool
+	// hidden has those of routes that confirmRoute could not see although a dump showed them.
+	hidden        map[route]bool
 	nextRefreshAt time.Time
 }
 
@@ -51,7 +54,7 @@ type routeTable struct {
 func (k *Kernel) tableOf(key routeKey) *routeTable {
 	id := key.tableID()
 	if k.tables[id] == nil {
-		k.tables[id] = &routeTable{k: k, id: id, routes: map[route]bool{}}
+		k.tables[id] = &routeTable{k: k, id: id, routes: map[route]bool{}, hidden: map[route]bool{}}
 	}
 	return k.tables[id]
 }
@@ -66,7 +69,14 @@ func (t *routeTable) reload() error {
 		return err
 	}
 	t.routes = slicesx.Set(found)
+	maps.DeleteFunc(t.hidden, func(r route, _ bool) bool { return !t.routes[r] })
 	return nil
+}
+
+// forget records that r has been deleted.
+func (t *routeTable) forget(r route) {
+	delete(t.routes, r)
+	delete(t.hidden, r)
 }
 
 // isMissingTable reports whether a dump failed because its table has never had a route.
@@ -131,14 +141,24 @@ func (set tableSet) once(t *routeTable, update func() error) error {
 }
 
 // hasRoute reports whether the managed route r exists. The caller must hold k.configMu.
-func (s *Snapshot) hasRoute(r route) (bool, error) {
+func (s *Snapshot) hasRoute(r route) (exists bool, err error) {
 	if _, asked := s.confirmedRoutes[r]; !asked { // a thousand VIPs can share one prefix route
 		s.confirmedRoutes[r] = s.k.confirmRoute(r)
 	}
-	if s.confirmedRoutes[r] {
-		return true, nil
-	}
 	table := s.k.tableOf(r.key)
-	err := s.refreshedTables.once(table, table.refresh)
-	return table.routes[r], err
+	switch {
+	case s.confirmedRoutes[r]:
+		table.routes[r] = true
+		delete(table.hidden, r)
+		return true, nil
+	case table.routes[r] && !table.hidden[r]: // the route has probably just been deleted
+		err = s.reloadedTables.once(table, table.reload)
+	default:
+		err = s.refreshedTables.once(table, table.refresh)
+	}
+	if err != nil || !table.routes[r] {
+		return false, err
+	}
+	table.hidden[r] = true
+	return true, nil
 }

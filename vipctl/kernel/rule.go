@@ -242,7 +242,7 @@ func ruleError(r rule, err error) error {
 	return fmt.Errorf("add the %s: %w", r, err)
 }
 
-// RemoveRules removes rules in reverse order. It returns nil only after a new dump confirms that
+// RemoveRules removes rules in reverse order. It returns nil only after a current list confirms that
 // all of them are gone. It touches only rules marked with Protocol, and a nonexistent rule is not
 // an error.
 func (k *Kernel) RemoveRules(rules []fsm.Rule) error {

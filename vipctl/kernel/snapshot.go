@@ -29,6 +29,7 @@ type Snapshot struct {
 	linkStates       map[string]*linkState         // cache of lookupLink, by name
 	confirmedRoutes  map[route]bool                // cache of Kernel.confirmRoute
 	refreshedTables  tableSet
+	reloadedTables   tableSet
 	hostAddrCache    []address // cache of hostAddrs
 }
 
@@ -48,6 +49,7 @@ func (k *Kernel) newSnapshot(all []address) *Snapshot {
 		hasMarks:        k.supportsMarks(all),
 		confirmedRoutes: map[route]bool{},
 		refreshedTables: tableSet{},
+		reloadedTables:  tableSet{},
 	}
 }
 

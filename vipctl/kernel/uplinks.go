@@ -29,7 +29,7 @@ func (k *Kernel) Uplinks(vips []netip.Addr, names []string) ([]Uplink, error) {
 	if err != nil {
 		return nil, err
 	}
-	s, err := k.CachedSnapshot()
+	s, err := k.Snapshot()
 	if err != nil {
 		return nil, err
 	}

@@ -41,7 +41,7 @@ func TestOwnerDoesNotListTheHost(t *testing.T) {
 	})
 	// Only the fence lists interfaces and addresses, every 5 s and once for the takeover. The caches
 	// can expire once.
-	const linkDumpsPerScan, addressDumpsPerScan = 3, 3
+	const linkDumpsPerScan, addressDumpsPerScan = 3, 4
 	scans := int(time.Since(start)/(5*time.Second)) + 2
 	want := dumptrace.Counts{Rules: 2, Links: scans * linkDumpsPerScan, Addresses: scans*addressDumpsPerScan + 1}
 	if idle.Routes > 0 || idle.Rules > want.Rules || idle.Links > want.Links || idle.Addresses > want.Addresses {
