@@ -1,11 +1,8 @@
 package raftnode
 
 import (
-	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"log/slog"
 	"runtime"
 	"slices"
@@ -13,50 +10,24 @@ import (
 
 	"github.com/hashicorp/raft"
 	bolt "go.etcd.io/bbolt/errors"
+
+	"github.com/quorate/quorate/internal/raftentry"
 )
 
-// bbolt has no checksums for its data, so each log entry carries one in raft.Log.Extensions. A
-// version without checksums stores, replicates and deletes that field together with the entry, so a
-// checksum never becomes stale. The entries that such a version creates have none.
+// bbolt has no checksums for its data, so each log entry carries one; see package raftentry.
 
-var (
-	errCorruptLog       = errors.New(damagedAdvice)
-	errChecksumMismatch = errors.New("checksum mismatch")
-)
-
-// entryChecksum returns the CRC-32 of the fields of e that affect Raft or the replicated state.
-func entryChecksum(e *raft.Log) []byte {
-	header := binary.BigEndian.AppendUint64(nil, e.Index)
-	header = binary.BigEndian.AppendUint64(header, e.Term)
-	header = append(header, byte(e.Type))
-	sum := crc32.Update(crc32.ChecksumIEEE(header), crc32.IEEETable, e.Data)
-	return binary.BigEndian.AppendUint32(nil, sum)
-}
-
-// verifyEntry returns an error unless e has the given index and matches its checksum, if any.
-//
-//quorate:rule verify-log-entries
-func verifyEntry(index uint64, e *raft.Log) error {
-	if e.Index != index {
-		return fmt.Errorf("the entry contains the index %d", e.Index)
-	}
-	if len(e.Extensions) > 0 && !bytes.Equal(e.Extensions, entryChecksum(e)) {
-		return errChecksumMismatch
-	}
-	return nil
-}
+var errCorruptLog = errors.New(damagedAdvice)
 
 // withChecksums returns copies of entries with checksums. It rejects an entry that arrives with a
-// wrong one, because a leader whose version does not verify checksums replicates corrupt entries.
+// wrong one.
 func withChecksums(entries []*raft.Log) ([]*raft.Log, error) {
 	out := make([]*raft.Log, len(entries))
 	for i, e := range entries {
-		if err := verifyEntry(e.Index, e); err != nil {
-			return nil, fmt.Errorf("the leader's log entry %d is corrupt: %w; replace the leader "+
-				"(docs/nodes.md#replace-a-node)", e.Index, err)
+		if err := raftentry.VerifyReceived(e); err != nil {
+			return nil, err
 		}
 		stored := *e
-		stored.Extensions = entryChecksum(e)
+		stored.Extensions = raftentry.Checksum(e)
 		out[i] = &stored
 	}
 	return out, nil
@@ -68,7 +39,7 @@ func (l *logStore) GetLog(index uint64, e *raft.Log) error {
 	*e = raft.Log{} // the decoder leaves a field unchanged if its name is corrupt
 	err := l.LogStore.GetLog(index, e)
 	if err == nil {
-		err = verifyEntry(index, e)
+		err = raftentry.Verify(index, e)
 	}
 	if err == nil || errors.Is(err, raft.ErrLogNotFound) || errors.Is(err, bolt.ErrDatabaseNotOpen) {
 		return err
@@ -104,7 +75,8 @@ type logCheck struct {
 }
 
 // verifyLog reads the entries from first to last. It tolerates a checksum mismatch up to the index
-// of the snapshot, which replaces those entries.
+// of the snapshot, which replaces those entries. The entry at that index is still needed if others
+// follow it, because hashicorp/raft reads it when a new leader overwrites them.
 func (s *stores) verifyLog(snapshot, first, last uint64) (check logCheck, _ error) {
 	if first > last || first == 0 && last != 0 {
 		return check, fmt.Errorf("the log begins at entry %d and ends at entry %d; %w", first, last, errCorruptLog)
@@ -117,7 +89,7 @@ func (s *stores) verifyLog(snapshot, first, last uint64) (check logCheck, _ erro
 		case missing && i <= snapshot && i != last: // restoring a snapshot can leave a gap
 		case missing:
 			return check, fmt.Errorf("log entry %d is missing; %w", i, errCorruptLog)
-		case errors.Is(err, errChecksumMismatch) && i <= snapshot:
+		case errors.Is(err, raftentry.ErrMismatch) && (i < snapshot || i == snapshot && i == last):
 			check = logCheck{lastCorrupt: i}
 		case err != nil:
 			return check, fmt.Errorf("read log entry %d: %w", i, err)
@@ -160,7 +132,7 @@ func (s *stores) addChecksums(indexes []uint64) error {
 		if err := s.log.GetLog(index, e); err != nil {
 			return err
 		}
-		e.Extensions = entryChecksum(e)
+		e.Extensions = raftentry.Checksum(e)
 		entries = append(entries, e)
 	}
 	return s.log.LogStore.StoreLogs(entries)

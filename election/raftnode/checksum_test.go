@@ -15,13 +15,14 @@ import (
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/raftentry"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 // The checksum is part of the stored format.
 func TestEntryChecksumFormat(t *testing.T) {
-	if got, want := fmt.Sprintf("%x", entryChecksum(command(2, 3))), "e5e07ea8"; got != want {
-		t.Errorf("entryChecksum() = %s, want %s", got, want)
+	if got, want := fmt.Sprintf("%x", raftentry.Checksum(command(2, 3))), "e5e07ea8"; got != want {
+		t.Errorf("raftentry.Checksum() = %s, want %s", got, want)
 	}
 }
 
@@ -117,10 +118,16 @@ func TestCorruptEntryAfterSnapshotIsRefused(t *testing.T) {
 	}
 }
 
+func TestCorruptEntryAtSnapshotIsRefused(t *testing.T) {
+	if _, err := openAsDaemon(dirWithCorruptEntry(t, 2)); !errors.Is(err, errCorruptLog) {
+		t.Errorf("Open() = %v, want errCorruptLog", err)
+	}
+}
+
 func TestCorruptEntryInSnapshotIsDiscarded(t *testing.T) {
-	s := must.Get(openAsDaemon(dirWithCorruptEntry(t, 2)))(t)
+	s := must.Get(openAsDaemon(dirWithCorruptEntry(t, 1)))(t)
 	defer s.close()
-	if got, want := dumpLog(t, s), "1/3 LogCommand \"{}\"\n"; got != want {
+	if got, want := dumpLog(t, s), "1/2 LogCommand \"{}\"\n1/3 LogCommand \"{}\"\n"; got != want {
 		t.Errorf("log after Open() = %q, want %q", got, want)
 	}
 	if got, want := s.voters.current(), (election.VoterLog{Last: set(1, 1, "abc"), LastCommitted: true}); !got.Equal(want) {
@@ -156,10 +163,10 @@ func TestChecksumsAfterDowngrade(t *testing.T) {
 	}
 	for i := uint64(1); i <= 4; i++ {
 		e := corruptEntry(t, s.log.LogStore, i)
-		if err := s.log.GetLog(i, new(raft.Log)); !errors.Is(err, errChecksumMismatch) {
+		if err := s.log.GetLog(i, new(raft.Log)); !errors.Is(err, raftentry.ErrMismatch) {
 			t.Errorf("GetLog(corrupt entry %d) = %v, want a checksum mismatch", i, err)
 		}
-		if err := s.log.StoreLog(e); !errors.Is(err, errChecksumMismatch) {
+		if err := s.log.StoreLog(e); !errors.Is(err, raftentry.ErrMismatch) {
 			t.Errorf("StoreLog(corrupt entry %d) = %v, want a checksum mismatch", i, err)
 		}
 	}
@@ -203,6 +210,25 @@ func TestCorruptEntryIsNotApplied(t *testing.T) {
 		wantStoppedByCorruption(t, h)
 		if got := h.AppliedIndex(); got >= index {
 			t.Errorf("AppliedIndex() = %d, want less than the corrupt entry %d", got, index)
+		}
+	})
+}
+
+// A leader of an earlier version can resend an entry that its disk has changed.
+func TestCorruptEntryFromLeaderIsNoDivergence(t *testing.T) {
+	withLAN(t, 3, func(t *testing.T, l *lan) {
+		l.form()
+		follower := l.hosts[1]
+		e := new(raft.Log)
+		must.Do(t, follower.log.GetLog(follower.AppliedIndex(), e))
+		e.Data = append([]byte(" "), e.Data...)
+		request := &raft.AppendEntriesRequest{Term: e.Term, Entries: []*raft.Log{e}}
+		if err := follower.checkDivergence(request); err != nil {
+			t.Errorf("checkDivergence(corrupt copy of entry %d) = %v, want nil", e.Index, err)
+		}
+		e.Extensions = raftentry.Checksum(e)
+		if err := follower.checkDivergence(request); err == nil {
+			t.Errorf("checkDivergence(different entry %d with a valid checksum) = nil, want an error", e.Index)
 		}
 	})
 }

@@ -34,7 +34,10 @@ func (n *Node) checkDivergence(a *raft.AppendEntriesRequest) error {
 		if e.Index > last || n.stores.log.GetLog(e.Index, &own) != nil {
 			return nil
 		}
-		same := own.Term == e.Term && own.Type == e.Type && bytes.Equal(own.Data, e.Data)
+		// Equal checksums show that the leader has the same entry, even if its copy is corrupt.
+		sameChecksum := len(e.Extensions) > 0 && bytes.Equal(own.Extensions, e.Extensions)
+		sameContent := own.Type == e.Type && bytes.Equal(own.Data, e.Data)
+		same := own.Term == e.Term && (sameContent || sameChecksum)
 		if !same && (own.Term == e.Term || e.Index <= committed) {
 			return fmt.Errorf("the Raft log has diverged: entry %d on this node (term %d) differs from that of the "+
 				"leader %s (term %d). A voter lost committed entries, usually because the witness's disk was "+

@@ -54,6 +54,15 @@ var purePackages = []packageSpec{
 		purpose:     "the leader's decision: the moves that it makes, and those that it withholds",
 	},
 	{
+		path:    "internal/raftentry",
+		layer:   layerPure,
+		pure:    true,
+		purpose: "checksums of Raft log entries",
+		externalImports: map[string]string{
+			"github.com/hashicorp/raft": "only its type for log entries is used",
+		},
+	},
+	{
 		path:        "internal/votes",
 		layer:       layerPure,
 		pure:        true,

@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/protocol"
+	"github.com/quorate/quorate/internal/raftentry"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -57,6 +58,8 @@ func TestInvalidMessagesAreRejected(t *testing.T) {
 		snapshot string
 		want     string
 	}{
+		{"wrong checksum", appendAfter(3, &raft.Log{Term: 5, Index: 4, Extensions: []byte{1, 2, 3, 4}}), "",
+			"checksum mismatch"},
 		{"malformed server list", appendAfter(3, entry(5, 4, raft.LogConfiguration, "x")), "",
 			"invalid server list"},
 		{"oversized server list",
@@ -220,7 +223,7 @@ func TestMemoryUsage(t *testing.T) {
 	a := &raft.AppendEntriesRequest{RPCHeader: headerFrom(1), Term: 1}
 	for i := range uint64(1000) {
 		e := entry(1, i+1, raft.LogNoop, "")
-		e.Extensions = make([]byte, 1<<10)
+		e.Extensions = raftentry.Checksum(e)
 		a.Entries = append(a.Entries, e)
 	}
 	if _, _, err := f.Handle(time.Unix(0, 0), a, nil); err != nil || f.MemoryUsage() < 100_000 ||
