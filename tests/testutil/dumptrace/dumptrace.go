@@ -1,5 +1,5 @@
 // Package dumptrace counts the netlink dumps of a thread or process. It uses strace(1), so it also
-// sees the dumps that libraries make.
+// sees the dumps that libraries make. strace decodes them only if the kernel has CONFIG_NETLINK_DIAG.
 package dumptrace
 
 import (
