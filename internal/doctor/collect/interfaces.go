@@ -164,11 +164,14 @@ func (h *hostView) rpFilteredVIPs(u InterfaceUse, l netlink.Link, offSubnet []st
 func (h *hostView) mayHaveIPv4Routes(l netlink.Link) bool {
 	// The route to a subnet of l usually settles the question without a walk of the table.
 	for _, p := range h.subnetsOn(l) {
+		if !p.Addr().Is4() {
+			continue
+		}
 		other := p.Masked().Addr()
 		if other == p.Addr() { // as in a /31
 			other = other.Next()
 		}
-		if index, _ := h.kernel.RouteInterface(other); other.Is4() && index == l.Attrs().Index {
+		if index, _ := h.kernel.RouteInterface(other); index == l.Attrs().Index {
 			return true
 		}
 	}

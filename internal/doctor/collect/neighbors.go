@@ -83,7 +83,7 @@ func isSubnetInUse(addr netip.Addr, family int) (bool, error) {
 		bits = 20
 	}
 	network := netip.PrefixFrom(addr, bits).Masked()
-	list, err := listAddrs(nil, family)
+	list, err := rtnetlink.Dump("addresses", func() ([]netlink.Addr, error) { return netlink.AddrList(nil, family) })
 	return slices.ContainsFunc(list, func(own netlink.Addr) bool {
 		return network.Contains(rtnetlink.PrefixOf(own.IPNet).Addr())
 	}), err
