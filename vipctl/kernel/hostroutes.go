@@ -55,9 +55,7 @@ func (s *Snapshot) linksLosingIPv4(removing []address) (devices []int) {
 // important.
 func (k *Kernel) saveHostRoutes(devices []int) {
 	for _, device := range devices {
-		body := make([]byte, unix.SizeofRtMsg)
-		body[0] = unix.AF_INET
-		list := rtnetlink.DumpRequest(unix.RTM_GETROUTE, body)
+		list := tableID{family: unix.AF_INET}.dumpRequest(0)
 		list.Attr32(unix.RTA_OIF, uint32(device)) // kernels before 4.20 ignore this filter
 		routes, _ := dump(k, "routes", list, func(entry []byte) (hostRoute, bool) {
 			return parseHostRoute(entry, device)

@@ -216,3 +216,22 @@ func TestFindHostRoutes(t *testing.T) {
 		t.Errorf("FindHostRoutes() without time for a dump = %v, want ErrTooSlow", err)
 	}
 }
+
+func TestFindHostRoutesSharesOneDump(t *testing.T) {
+	k, host, _ := newLAN(t)
+	var routes []fsm.Route
+	for i := range 20 {
+		routes = append(routes, fsm.Route{To: pfx(fmt.Sprintf("10.%d.0.0/16", i)), Interface: "eth0"})
+	}
+	must.Do(t, k.AddRoutes(routes, nil))
+	runIP(t, host, "route append blackhole 10.7.0.0/16")
+	var found []fsm.Route
+	dumps := countDumps(t, host, func() (err error) {
+		found, err = k.FindHostRoutes(routes, nil, eventually.Slack)
+		return err
+	})
+	if len(found) != 1 || dumps.Routes != 1 {
+		t.Errorf("FindHostRoutes(20 installed routes) = %v after %d dumps, want the blackhole route after 1",
+			found, dumps.Routes)
+	}
+}

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 // A NextHop is a gateway and the name of the interface that should lead to it.
@@ -25,12 +26,21 @@ type NextHop struct {
 // concerned. If that takes longer than timeout, it returns the routes found so far and an error that
 // wraps rtnetlink.ErrTooSlow.
 func (k *Kernel) FindHostRoutes(routes []fsm.Route, nextHops []NextHop, timeout time.Duration) ([]fsm.Route, error) {
-	s := &routeSearch{k: k, keys: map[routeKey]bool{}, nextHops: map[int][]netip.Addr{}, tables: map[tableID]bool{}}
+	s := &routeSearch{
+		k:          k,
+		keys:       map[routeKey]bool{},
+		nextHops:   map[int][]netip.Addr{},
+		tables:     map[tableID]bool{},
+		peekTables: map[tableID]bool{},
+	}
 	for _, r := range routes {
 		s.lookUpKey(configuredKey(r))
 	}
-	for _, hop := range nextHops {
+	for hop := range slicesx.Set(nextHops) { // many routes can share a gateway
 		s.lookUpNextHop(hop)
+	}
+	for id := range s.peekTables {
+		_ = k.peekRoutes(id.dumpRequest(0), s.addIfWanted) // a large table gives ErrTooSlow
 	}
 	deadline := time.Now().Add(timeout)
 	var errs []error
@@ -48,6 +58,9 @@ type routeSearch struct {
 	keys     map[routeKey]bool
 	nextHops map[int][]netip.Addr // by interface index
 	tables   map[tableID]bool
+	// The tables in which a lookup has found a key. If such a table is small, peekRoutes shows the
+	// other routes with that key.
+	peekTables map[tableID]bool
 }
 
 // lookUpKey looks for a route with the given key.
@@ -58,10 +71,8 @@ func (s *routeSearch) lookUpKey(key routeKey) {
 	case err == nil && key.takesPrecedenceOver(match.key): // the lookup would have found the route
 	case err == nil && match.key == key:
 		s.add(match)
-		others, _ := s.k.routesWithKey(key) // AddRoutes reports a conflict that an error hides
-		for _, r := range others {
-			s.add(r)
-		}
+		s.keys[key] = true
+		s.peekTables[key.tableID()] = true
 	default:
 		s.keys[key] = true
 		s.tables[key.tableID()] = true
