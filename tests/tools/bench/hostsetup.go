@@ -1,17 +1,18 @@
 package main
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"os"
 	"os/exec"
-	"slices"
 	"strings"
 
-	"github.com/mdlayher/netlink"
+	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/tests/e2e/lab"
+	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
 // runScript runs a program on h with script as its standard input.
@@ -53,47 +54,25 @@ func addContainerInterfaces(h *lab.Host, n int) error {
 // addForeignRoutes adds n routes to the main table of h, as a BGP daemon would. It sends them in
 // batches, whereas ip would wait for the reply to each one.
 func addForeignRoutes(h *lab.Host, n int) error {
-	const batchSize = 500
-	return h.Do(func() error {
-		c, err := netlink.Dial(unix.NETLINK_ROUTE, nil)
-		if err != nil {
-			return err
-		}
-		defer c.Close()
-		for first := 0; first < n; first += batchSize {
-			batch := make([]netlink.Message, min(batchSize, n-first))
-			for i := range batch {
-				if batch[i], err = foreignRoute(first + i); err != nil {
-					return err
-				}
-			}
-			// The kernel replies to the other requests only if they fail.
-			batch[len(batch)-1].Header.Flags |= netlink.Acknowledge
-			if _, err = c.SendMessages(batch); err == nil {
-				_, err = c.Receive()
-			}
-			if err != nil {
-				return fmt.Errorf("add routes to %s: %w", h.Name, err)
-			}
-		}
-		return nil
-	})
-}
-
-// foreignRoute returns the request for a route to the i-th /24 after 16.0.0.0, via 10.0.0.254.
-func foreignRoute(i int) (netlink.Message, error) {
-	header, err := binary.Append(nil, binary.NativeEndian, unix.RtMsg{
-		Family: unix.AF_INET, Dst_len: 24, Table: unix.RT_TABLE_MAIN, Protocol: unix.RTPROT_BGP, Type: unix.RTN_UNICAST,
+	var batch rtnetlink.Batch
+	for i := range n {
+		appendForeignRoute(&batch, i)
+	}
+	err := h.Do(func() error {
+		return rtnetlink.With(func(c *rtnetlink.Conn) error { return cmp.Or(c.Run(&batch, true)...) })
 	})
 	if err != nil {
-		return netlink.Message{}, err
+		return fmt.Errorf("add routes to %s: %w", h.Name, err)
 	}
-	attrs, err := netlink.MarshalAttributes([]netlink.Attribute{
-		{Type: unix.RTA_DST, Data: binary.BigEndian.AppendUint32(nil, uint32(16<<24+i<<8))},
-		{Type: unix.RTA_GATEWAY, Data: []byte{10, 0, 0, 254}},
-	})
-	return netlink.Message{
-		Header: netlink.Header{Type: unix.RTM_NEWROUTE, Flags: netlink.Request | netlink.Create},
-		Data:   slices.Concat(header, attrs),
-	}, err
+	return nil
+}
+
+// appendForeignRoute appends the request for a route to the i-th /24 after 16.0.0.0, via 10.0.0.254.
+func appendForeignRoute(b *rtnetlink.Batch, i int) {
+	header := nl.RtMsg{RtMsg: unix.RtMsg{
+		Family: unix.AF_INET, Dst_len: 24, Table: unix.RT_TABLE_MAIN, Protocol: unix.RTPROT_BGP, Type: unix.RTN_UNICAST,
+	}}
+	b.Add(unix.RTM_NEWROUTE, unix.NLM_F_CREATE, header.Serialize())
+	b.Attr(unix.RTA_DST, binary.BigEndian.AppendUint32(nil, uint32(16<<24+i<<8)))
+	b.Attr(unix.RTA_GATEWAY, []byte{10, 0, 0, 254})
 }
