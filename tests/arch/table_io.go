@@ -67,6 +67,11 @@ var ioPackages = []packageSpec{
 		purpose:     "a listener that limits unauthenticated connections",
 	},
 	{
+		path:    "internal/util/cputime",
+		layer:   layerIO,
+		purpose: "the CPU time of a thread or a call",
+	},
+	{
 		path:    "internal/util/loglimit",
 		layer:   layerIO,
 		purpose: "rate limiting of log messages",
@@ -128,7 +133,7 @@ var ioPackages = []packageSpec{
 	{
 		path:        "vipctl/kernel",
 		layer:       layerIO,
-		peerImports: []string{"vipctl/internal/moved", "internal/util/netns", "vipctl/rtnetlink"},
+		peerImports: []string{"vipctl/internal/moved", "internal/util/cputime", "internal/util/netns", "vipctl/rtnetlink"},
 		purpose:     "management of addresses, routes, rules and interfaces in the Linux kernel",
 	},
 	{

@@ -125,7 +125,7 @@ func (k *Kernel) renewPrefixRoutes(s *Snapshot, addrs []vipctl.Address, lifetime
 		}
 	}
 	for r := range seen {
-		k.tableOf(r.key).routes[r] = true
+		k.tableOf(r.key).remember(r)
 	}
 	return nil
 }

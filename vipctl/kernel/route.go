@@ -163,7 +163,7 @@ func (r route) appendRequest(b *rtnetlink.Batch, kind, flags uint16) {
 func (r route) add(k *Kernel, flags uint16) error {
 	err := r.request(k, unix.RTM_NEWROUTE, unix.NLM_F_CREATE|flags)
 	if mayHaveSucceeded(err) {
-		k.tableOf(r.key).routes[r] = true
+		k.tableOf(r.key).remember(r)
 	}
 	return err
 }
@@ -276,7 +276,7 @@ func (k *Kernel) AddRoutes(routes []fsm.Route, addrs []vipctl.Address) error {
 func (s *Snapshot) ensureRoute(r fsm.Route, want route) (isNew bool, err error) {
 	table := s.k.tableOf(want.key)
 	if s.k.confirmRoute(want) {
-		table.routes[want] = true
+		table.remember(want)
 		return false, nil
 	}
 	// The kernel reports most leftovers of an earlier run as a conflict, but not those at the
@@ -292,7 +292,7 @@ func (s *Snapshot) ensureRoute(r fsm.Route, want route) (isNew bool, err error) 
 			return mayHaveSucceeded(err), err
 		}
 	}
-	if err := s.reloadedTables.once(table, table.reload); err != nil || table.routes[want] {
+	if err := s.reloadedTables.once(table, table.reload); err != nil || table.contains(want) {
 		return false, err
 	}
 	// NLM_F_REPLACE could replace a prefix route with the same key instead.

@@ -3,13 +3,13 @@ package kernel
 import (
 	"errors"
 	"maps"
-	"runtime"
+	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/util/slicesx"
+	"github.com/quorate/quorate/internal/util/cputime"
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
@@ -43,7 +43,7 @@ type routeTable struct {
 	k  *Kernel
 	id tableID
 	// routes is the result of the last dump, with the Kernel's own changes since then.
-	routes map[route]bool
+	routes map[routeKey][]route
 	// hidden has those of routes that confirmRoute could not see although a dump showed them.
 	hidden        map[route]bool
 	nextRefreshAt time.Time
@@ -54,7 +54,7 @@ type routeTable struct {
 func (k *Kernel) tableOf(key routeKey) *routeTable {
 	id := key.tableID()
 	if k.tables[id] == nil {
-		k.tables[id] = &routeTable{k: k, id: id, routes: map[route]bool{}, hidden: map[route]bool{}}
+		k.tables[id] = &routeTable{k: k, id: id, routes: map[routeKey][]route{}, hidden: map[route]bool{}}
 	}
 	return k.tables[id]
 }
@@ -68,14 +68,29 @@ func (t *routeTable) reload() error {
 	if err != nil && !isMissingTable(err) {
 		return err
 	}
-	t.routes = slicesx.Set(found)
-	maps.DeleteFunc(t.hidden, func(r route, _ bool) bool { return !t.routes[r] })
+	clear(t.routes)
+	for _, r := range found {
+		t.remember(r)
+	}
+	maps.DeleteFunc(t.hidden, func(r route, _ bool) bool { return !t.contains(r) })
 	return nil
+}
+
+func (t *routeTable) contains(r route) bool { return slices.Contains(t.routes[r.key], r) }
+
+// remember records that r exists.
+func (t *routeTable) remember(r route) {
+	if !t.contains(r) {
+		t.routes[r.key] = append(t.routes[r.key], r)
+	}
 }
 
 // forget records that r has been deleted.
 func (t *routeTable) forget(r route) {
-	delete(t.routes, r)
+	t.routes[r.key] = slices.DeleteFunc(t.routes[r.key], func(have route) bool { return have == r })
+	if len(t.routes[r.key]) == 0 {
+		delete(t.routes, r.key)
+	}
 	delete(t.hidden, r)
 }
 
@@ -96,35 +111,20 @@ func (t *routeTable) refresh() error {
 		return nil
 	}
 	var err error
-	cost := cpuTimeOf(func() { err = t.reload() })
+	cost := cputime.Measure(func() { err = t.reload() })
 	if err == nil {
 		t.nextRefreshAt = time.Now().Add((cost - cheapDumpTime) * refreshPauseFactor)
 	}
 	return err
 }
 
-// cpuTimeOf calls f and returns the CPU time that the call used. Unlike the elapsed time, the result
-// does not grow on a busy host.
-func cpuTimeOf(f func()) time.Duration {
-	runtime.LockOSThread()
-	defer runtime.UnlockOSThread()
-	var before, after unix.Timespec
-	_ = unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &before) // fails only for an unknown clock
-	f()
-	_ = unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &after)
-	return time.Duration(after.Nano() - before.Nano())
-}
-
 // findGroupRoutes returns the known routes that were installed for r, with any settings. Earlier
 // releases installed every route under its configured key.
 func (t *routeTable) findGroupRoutes(r fsm.Route) (found []route) {
-	installed, configured := newRouteKey(r), configuredKey(r)
-	for have := range t.routes {
-		if (have.key == installed || have.key == configured) && !have.isPrefixRoute() {
-			found = append(found, have)
-		}
+	for _, key := range slices.Compact([]routeKey{newRouteKey(r), configuredKey(r)}) {
+		found = append(found, t.routes[key]...)
 	}
-	return found
+	return slices.DeleteFunc(found, route.isPrefixRoute)
 }
 
 // A tableSet holds the tables that one operation has dumped, so that many routes share a dump.
@@ -148,15 +148,15 @@ func (s *Snapshot) hasRoute(r route) (exists bool, err error) {
 	table := s.k.tableOf(r.key)
 	switch {
 	case s.confirmedRoutes[r]:
-		table.routes[r] = true
+		table.remember(r)
 		delete(table.hidden, r)
 		return true, nil
-	case table.routes[r] && !table.hidden[r]: // the route has probably just been deleted
+	case table.contains(r) && !table.hidden[r]: // the route has probably just been deleted
 		err = s.reloadedTables.once(table, table.reload)
 	default:
 		err = s.refreshedTables.once(table, table.refresh)
 	}
-	if err != nil || !table.routes[r] {
+	if err != nil || !table.contains(r) {
 		return false, err
 	}
 	table.hidden[r] = true

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/quorate/quorate/internal/util/cputime"
 	"github.com/quorate/quorate/tests/e2e/lab"
 )
 
@@ -70,9 +71,9 @@ func (f *udpFlow) timeBatch() (time.Duration, error) {
 	if err := f.exchange(warmUp); err != nil {
 		return 0, err
 	}
-	before := threadCPUTime()
+	before := cputime.Thread()
 	err := f.exchange(batch)
-	return (threadCPUTime() - before) / batch, err
+	return (cputime.Thread() - before) / batch, err
 }
 
 // exchange sends and receives packets in alternating directions.
@@ -92,10 +93,4 @@ func (f *udpFlow) exchange(packets int) error {
 		}
 	}
 	return nil
-}
-
-func threadCPUTime() time.Duration {
-	var ts unix.Timespec
-	_ = unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &ts) // cannot fail on Linux
-	return time.Duration(ts.Nano())
 }
