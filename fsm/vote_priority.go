@@ -12,8 +12,9 @@ const (
 	// VoteHigh marks a node that gets a vote before the others, and takes one of theirs if none is
 	// free.
 	VoteHigh VotePriority = "high"
-	// VoteLow marks a node that may be shut down soon. It votes only if the cluster needs it to have
-	// three voters, or if no other node can vote.
+	// VoteLow marks a node that may be shut down soon. It votes only if the cluster would otherwise
+	// have fewer than three voters. From format version 10, it also gives up its vote if the voters of
+	// a higher priority are no majority, provided that a member of such a priority is ready.
 	VoteLow VotePriority = "low"
 	// VoteNone marks a node that is about to leave. It gives up its vote however few voters remain,
 	// provided that a ready member stays, and gets no new one. It requires format version 9.

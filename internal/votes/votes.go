@@ -50,21 +50,26 @@ const (
 	Demote
 )
 
-// Next returns the next change of the voters, and the index of the node that it applies to. It takes
-// the first of these steps that is possible:
+// Next returns the next change of the voters, and the index of the node that it applies to.
+//
+// A node stays unless its priority is low or none. Once no change is left, the voters that stay are
+// a majority, provided that the cluster has a quorum and a ready member stays. Within that rule,
+// nodes of low priority fill up to three votes.
+//
+// Next takes the first of these steps that is possible:
 //
 //  1. Demote a voter of priority none or low, if three other voters are ready.
 //  2. Promote the ready node of the highest priority, if a vote is free for it.
 //  3. Demote a voter of priority none, or an unreachable voter that stands in the way of that.
-//  4. Demote the one of two voters that has a low priority.
+//  4. Demote a voter so that those that stay become a majority.
 //  5. If all votes are taken, demote a voter of normal priority for a ready node of high priority.
 //
 // Steps 3 and 4 follow step 2, so that the cluster keeps three voters whenever it can. No step undoes
-// another while the nodes stay as they are: a demotion leaves no free vote for a node of low
-// priority, and step 2 gives the vote that step 5 has freed to a node of high priority.
+// another unless the nodes change: a demotion leaves no free vote for a node of low priority, and
+// step 2 gives the vote that step 5 has freed to a node of high priority.
 func (c Cluster) Next() (Action, int) {
-	// Voters of priority none keep their votes unless a ready member stays, so that a cluster whose
-	// nodes all stop resumes as it was.
+	// Voters of priority none keep their votes unless a ready member can take over, so that a cluster
+	// whose nodes all stop resumes as it was.
 	if i := c.findDemotable(hasPriority(fsm.VoteNone), MinTolerant); i >= 0 && c.count(canTakeOver) > 0 {
 		return Demote, i
 	}
@@ -79,10 +84,10 @@ func (c Cluster) Next() (Action, int) {
 	if i := c.findDemotionForLeaving(); i >= 0 {
 		return Demote, i
 	}
-	if i := c.findDemotable(hasPriority(fsm.VoteLow), 1); i >= 0 && voters == 2 && c.prefersSingleVoter() {
+	if i := c.findDemotionForMajority(); i >= 0 {
 		return Demote, i
 	}
-	if best < 0 || c.Nodes[best].Priority != fsm.VoteHigh || c.count(isStayingVoter) < election.MaxVoters {
+	if best < 0 || c.Nodes[best].Priority != fsm.VoteHigh || c.count(isRetainedVoter) < election.MaxVoters {
 		return None, -1
 	}
 	// A mere preference must not cost a working vote while the cluster already lacks one.
@@ -96,27 +101,44 @@ func (c Cluster) Next() (Action, int) {
 // HasFreeVote reports whether the cluster has a vote for another node of priority p.
 //
 // Unreachable voters count. Adding a node that is about to leave to three voters of which one has
-// failed would only make the quorum depend on that node, and so would adding it to a single voter.
+// failed would only make the quorum depend on that node.
 func (c Cluster) HasFreeVote(p fsm.VotePriority) bool {
-	staying := c.count(isStayingVoter)
-	switch {
-	case p == fsm.VoteNone:
+	voters := c.count(isRetainedVoter)
+	switch p {
+	case fsm.VoteNone:
 		return false
-	case p != fsm.VoteLow:
-		return staying < election.MaxVoters
-	case feature.SingleVoter.In(c.Level) && staying == 1:
-		return false
+	case fsm.VoteLow:
+		return voters < MinTolerant && c.allowsLowVoter()
 	}
-	return staying < MinTolerant && !c.prefersSingleVoter()
+	return voters < election.MaxVoters
 }
 
-// prefersSingleVoter reports whether two voters stay, of which only one has a low priority and the
-// other is a member. Two voters tolerate no failure, so the low one could only take the quorum away.
-func (c Cluster) prefersSingleVoter() bool {
-	isLow := func(n Node) bool { return isStayingVoter(n) && n.Priority == fsm.VoteLow }
-	isMember := func(n Node) bool { return isStayingVoter(n) && !n.Witness }
-	return feature.SingleVoter.In(c.Level) &&
-		c.count(isStayingVoter) == 2 && c.count(isMember) == 2 && c.count(isLow) == 1
+// allowsLowVoter reports whether the voters that stay would be a majority with another voter of low
+// priority, or need not be one because no member stays. A voter that stays counts even while it is
+// not ready, so that a restart of the only voter does not hand out votes.
+func (c Cluster) allowsLowVoter() bool {
+	if !feature.StayingMajority.In(c.Level) {
+		return c.legacyAllowsLowVoter()
+	}
+	needsMajority := func(n Node) bool { return isStayingMember(n) && (n.Ready || n.Voter) }
+	return c.count(needsMajority) == 0 || isMajority(c.count(isStayingVoter), c.count(isRetainedVoter)+1)
+}
+
+// findDemotionForMajority returns the voter to demote so that those that stay become a majority, or -1.
+func (c Cluster) findDemotionForMajority() int {
+	if !feature.StayingMajority.In(c.Level) {
+		return c.legacyFindDemotion()
+	}
+	isEnrolledVoter := func(n Node) bool { return n.Voter && !n.Removed }
+	if c.count(isReadyStayingMember) == 0 || isMajority(c.count(isStayingVoter), c.count(isEnrolledVoter)) {
+		return -1
+	}
+	i := c.findDemotable(hasPriority(fsm.VoteLow), 1)
+	if i < 0 && c.count(isVoter) == election.MaxVoters {
+		// The quorum needs every ready voter, and no vote is free for the member that stays.
+		return c.findDemotable(func(n Node) bool { return !n.Ready }, 1)
+	}
+	return i
 }
 
 // findCandidate returns the first ready non-voter of the highest priority, or -1.
@@ -168,8 +190,10 @@ func (c Cluster) canSpare(voter Node, minReady int) bool {
 	if isReadyVoter(voter) {
 		ready--
 	}
-	return ready >= minReady && ready > others/2
+	return ready >= minReady && isMajority(ready, others)
 }
+
+func isMajority(part, voters int) bool { return part > voters/2 }
 
 // demotionCost orders voters. The vote of an unreachable node only raises the size of the quorum,
 // and demoting the leader takes an election.
@@ -188,12 +212,20 @@ func hasPriority(p fsm.VotePriority) func(Node) bool {
 }
 
 // canTakeOver reports whether n could be the last voter.
-func canTakeOver(n Node) bool { return isStaying(n) && n.Ready && !n.Witness }
+func canTakeOver(n Node) bool { return isRetained(n) && n.Ready && !n.Witness }
 
-func isVoter(n Node) bool        { return n.Voter }
-func isReadyVoter(n Node) bool   { return n.Voter && n.Ready && !n.Removed }
-func isStaying(n Node) bool      { return !n.Removed && n.Priority != fsm.VoteNone }
-func isStayingVoter(n Node) bool { return n.Voter && isStaying(n) }
+// isRetained reports whether the cluster can go on using n as a voter, if only for lack of others.
+func isRetained(n Node) bool { return !n.Removed && n.Priority != fsm.VoteNone }
+
+// isStaying reports whether n is expected to keep running. A witness always is.
+func isStaying(n Node) bool { return isRetained(n) && n.Priority != fsm.VoteLow }
+
+func isVoter(n Node) bool              { return n.Voter }
+func isReadyVoter(n Node) bool         { return n.Voter && n.Ready && !n.Removed }
+func isRetainedVoter(n Node) bool      { return n.Voter && isRetained(n) }
+func isStayingVoter(n Node) bool       { return n.Voter && isStaying(n) }
+func isStayingMember(n Node) bool      { return isStaying(n) && !n.Witness }
+func isReadyStayingMember(n Node) bool { return n.Ready && isStayingMember(n) }
 
 func (c Cluster) count(match func(Node) bool) (total int) {
 	for _, n := range c.Nodes {

@@ -52,7 +52,8 @@ func converge(t *testing.T, level uint8, text string) (changes string, result Cl
 		minReady := MinTolerant
 		isLeavingVoter := func(o Node) bool { return o.Voter && o.Priority == fsm.VoteNone }
 		standsInTheWay := !n.Alive && c.count(isLeavingVoter) > 0
-		if n.Priority == fsm.VoteNone || standsInTheWay || feature.SingleVoter.In(level) && voters == 1 {
+		if n.Priority == fsm.VoteNone || standsInTheWay || feature.SingleVoter.In(level) && voters == 1 ||
+			feature.StayingMajority.In(level) && 2*c.count(isStayingVoter) <= voters+1 {
 			minReady = 1
 		}
 		if voters > election.MaxVoters || action == Demote && (ready < minReady || 2*ready <= voters) {
@@ -61,6 +62,13 @@ func converge(t *testing.T, level uint8, text string) (changes string, result Cl
 		}
 	}
 	return strings.Join(steps, " "), c
+}
+
+func wantChanges(t *testing.T, name string, level uint8, nodes, want string) {
+	t.Helper()
+	if got, _ := converge(t, level, nodes); got != want {
+		t.Errorf("%s: changes for %q at level %d = %q, want %q", name, nodes, level, got, want)
+	}
 }
 
 func TestNext(t *testing.T) {
@@ -89,15 +97,38 @@ func TestNext(t *testing.T) {
 		{"high priority is not ready", "v v v v v v v n+s", ""},
 		{"all have high priority", "v+ v+ v+ v+ v+ v+ v+ n+", ""},
 	} {
-		for _, level := range []uint8{feature.VotePriorities.Level(), feature.SingleVoter.Level()} {
-			if got, _ := converge(t, level, tc.nodes); got != tc.want {
-				t.Errorf("%s: changes for %q at level %d = %q, want %q", tc.name, tc.nodes, level, got, tc.want)
-			}
+		for _, level := range []uint8{feature.VotePriorities.Level(), feature.SingleVoter.Level(), fsm.Level} {
+			wantChanges(t, tc.name, level, tc.nodes, tc.want)
 		}
 	}
 }
 
-func TestTwoVoters(t *testing.T) {
+func TestStayingMajority(t *testing.T) {
+	for _, tc := range []struct{ name, nodes, want, wantBefore string }{
+		{"two of three are cordoned", "v v- v-", "-2 -3", ""},
+		{"the leader goes last", "v v-L v-", "-3 -2", ""},
+		{"one of the two is already off", "v v- v-x", "-3 -2", ""},
+		{"six of seven are cordoned", "v v- v- v- v- v- v-", "-2 -3 -4 -5 -6 -7", "-2 -3 -4 -5"},
+		{"the node that stays has no vote", "v- v- v- n", "+4 -1 -2 -3", "+4 -1"},
+		{"one of two is cordoned", "v v-", "-2", "-2"},
+		{"the only vote moves", "v- n", "+2 -1", "+2 -1"},
+		{"a replacement comes first", "v v- v- n", "+4 -2", "+4 -2"},
+		{"the node that stays is not ready", "vs v- v-", "", ""},
+		{"the only voter restarts", "vs n- n-", "", ""},
+		{"one of the two is uncordoned", "v n n-", "+2 +3", "+2 +3"},
+		{"the last node is cordoned too", "v- n- n- n-", "+2 +3", ""},
+		{"the node that stays is off", "v- n- n- nx", "+2 +3", ""},
+		{"a witness stays", "v v- vW", "", ""},
+		{"only a witness stays", "v- v- vW", "", ""},
+		{"a failed voter stays", "v vx v- v-", "-3", ""},
+		{"a failed voter has the last vote", "v- v- v- v- vx vx vx n", "-5 -1 +8 -2", ""},
+	} {
+		wantChanges(t, tc.name, feature.StayingMajority.Level(), tc.nodes, tc.want)
+		wantChanges(t, tc.name, feature.SingleVoter.Level(), tc.nodes, tc.wantBefore)
+	}
+}
+
+func TestLegacyTwoVoters(t *testing.T) {
 	for _, tc := range []struct{ name, nodes, want, wantBefore string }{
 		{"one is cordoned", "v v-", "-2", ""},
 		{"the leader is cordoned", "v-L v+", "-1", ""},
@@ -112,14 +143,8 @@ func TestTwoVoters(t *testing.T) {
 		{"a cordoned third voter is not", "v v- n-", "-2", "+3"},
 		{"a cordoned node is the third voter", "v n n-", "+2 +3", "+2 +3"},
 	} {
-		for level, want := range map[uint8]string{
-			feature.SingleVoter.Level():    tc.want,
-			feature.VotePriorities.Level(): tc.wantBefore,
-		} {
-			if got, _ := converge(t, level, tc.nodes); got != want {
-				t.Errorf("%s: changes for %q at level %d = %q, want %q", tc.name, tc.nodes, level, got, want)
-			}
-		}
+		wantChanges(t, tc.name, feature.SingleVoter.Level(), tc.nodes, tc.want)
+		wantChanges(t, tc.name, feature.VotePriorities.Level(), tc.nodes, tc.wantBefore)
 	}
 }
 
@@ -144,9 +169,8 @@ func TestLeavingVoters(t *testing.T) {
 		{"an unreachable voter goes first", "v v0 v0x", "-3 -2"},
 		{"a leaving node is not promoted", "v n0", ""},
 	} {
-		if got, _ := converge(t, feature.SingleVoter.Level(), tc.nodes); got != tc.want {
-			t.Errorf("%s: changes for %q = %q, want %q", tc.name, tc.nodes, got, tc.want)
-		}
+		wantChanges(t, tc.name, feature.SingleVoter.Level(), tc.nodes, tc.want)
+		wantChanges(t, tc.name, fsm.Level, tc.nodes, tc.want)
 	}
 }
 
@@ -155,7 +179,7 @@ func TestLeavingVoters(t *testing.T) {
 func TestLeavingTakesAtMostTenChanges(t *testing.T) {
 	rng := rand.New(rand.NewPCG(2, 2))
 	pick := func(of ...string) string { return of[rng.IntN(len(of))] }
-	for range 20000 {
+	for range 40000 {
 		text := "v0L " + pick("v", "n") + pick("", "+", "-")
 		for strings.Count(text, "v") < election.MaxVoters && rng.IntN(8) > 0 {
 			text += " v" + pick("0", "0", "0", "", "+", "-") + pick("", "", "", "x")
@@ -166,7 +190,7 @@ func TestLeavingTakesAtMostTenChanges(t *testing.T) {
 		for range rng.IntN(9) {
 			text += " n" + pick("", "+", "-") + pick("", "", "x")
 		}
-		changes, result := converge(t, feature.SingleVoter.Level(), text)
+		changes, result := converge(t, feature.SingleVoter.Level()+uint8(rng.IntN(2)), text)
 		needed := 0
 		for i, n := range result.Nodes {
 			if n.Priority != fsm.VoteNone {
@@ -186,8 +210,8 @@ func TestLeavingTakesAtMostTenChanges(t *testing.T) {
 func TestRandomClustersConverge(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 1))
 	pick := func(of ...string) string { return of[rng.IntN(len(of))] }
-	for range 20000 {
-		level := feature.VotePriorities.Level() + uint8(rng.IntN(2))
+	for range 30000 {
+		level := feature.VotePriorities.Level() + uint8(rng.IntN(3))
 		none := ""
 		if feature.SingleVoter.In(level) {
 			none = "0"

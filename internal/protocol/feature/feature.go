@@ -101,6 +101,9 @@ const (
 // Level 10.
 const (
 	AdvertInterface Gate = 10 // vrrp.interface
+	// With StayingMajority, nodes of low vote priority give up their votes until the other voters are
+	// a majority. Nodes of an earlier release would disagree on whether the votes are at rest.
+	StayingMajority Gate = 10
 )
 
 // In reports whether a cluster or a node at the given level has the feature.

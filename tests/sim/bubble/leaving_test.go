@@ -140,10 +140,10 @@ func TestNarrowingUnderFaults(t *testing.T) {
 			c.rekeys = true
 			c.form()
 			c.awaitCurrentFormat()
-			for range 3 {
+			for _, priority := range []fsm.VotePriority{fsm.VoteNone, fsm.VoteLow, fsm.VoteNone, fsm.VoteLow, fsm.VoteNone} {
 				staying := c.hosts[c.rng.IntN(len(c.hosts))]
 				c.setVotePriority(fsm.VoteNormal, staying)
-				c.setVotePriority(fsm.VoteNone, c.without(staying)...)
+				c.setVotePriority(priority, c.without(staying)...)
 				for range 12 {
 					c.fault()
 					c.run(c.jitter(0, 3*time.Second))

@@ -98,6 +98,68 @@ func TestShrinkingKeepsQuorum(t *testing.T) {
 	}
 }
 
+// TestTwoOfThreeAreDrained powers off both hosts as soon as `status --wait` passes on any host.
+func TestTwoOfThreeAreDrained(t *testing.T) {
+	for _, leaderStays := range []bool{false, true}[:tier.Size(1, 2)] {
+		withVoters(t, 3, func(c *testCluster) {
+			staying := c.leader()
+			if !leaderStays {
+				staying = c.without(staying)[0]
+			}
+			drained := c.without(staying)
+			c.moveTo(c.leader(), document().Groups[0].Name, staying)
+			holdsVIP := func() bool { return c.checker.holder(vips[0]) == staying.kernel }
+			c.await("the VIP to move", takeoverBound, holdsVIP)
+			runServed := func() {
+				c.run(5 * time.Millisecond)
+				if !holdsVIP() {
+					c.fail("%s lost the VIP, want no interruption", staying.name())
+				}
+			}
+
+			c.setVotePriority(fsm.VoteLow, drained...)
+			c.await("status --wait to pass", 2*rejoinBound, func() bool {
+				runServed()
+				c.wantReady(c.hosts...)
+				return slices.ContainsFunc(c.hosts, func(h *host) bool { return diagnose.WaitReason(h.status()) == "" })
+			})
+			for _, h := range drained {
+				h.proc.kill(true)
+			}
+			for end := c.checker.now() + 2*time.Minute; c.checker.now() < end; {
+				runServed()
+			}
+
+			for _, h := range drained {
+				h.start()
+			}
+			c.setVotePriority(fsm.VoteNormal, drained[0])
+			staying.statusWait(runServed)
+			c.wantStableVoters(3)
+		})
+	}
+}
+
+// The only voter keeps the only vote through a restart, and shares it once every host is cordoned.
+func TestLastHostIsCordoned(t *testing.T) {
+	tier.Long(t)
+	withVoters(t, 3, func(c *testCluster) {
+		last := c.leader()
+		c.setVotePriority(fsm.VoteLow, c.without(last)...)
+		c.awaitVoters(last)
+		before := last.proc.member.Raft().VoterLog().Last
+		last.proc.kill(true)
+		last.start()
+		c.run(rejoinBound)
+		if got := last.proc.member.Raft().VoterLog().Last; len(got.Voters) != 1 || got.Index != before.Index {
+			c.fail("voters after the restart = %v, want %v", got, before)
+		}
+		c.setVotePriority(fsm.VoteLow, last)
+		last.statusWait(func() {})
+		c.wantStableVoters(3)
+	})
+}
+
 func TestDemotedLeaderRegainsVote(t *testing.T) {
 	withVoters(t, 4, func(c *testCluster) {
 		old := c.leader()

@@ -1,6 +1,7 @@
 package leader_test
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -74,6 +75,19 @@ func TestSingleVoterNeedsFormatVersion(t *testing.T) {
 	c.WantRaftCalls("at format version 8", c.Run(2*changeInterval))
 	c.Apply(fsm.Command{Raise: &fsm.Raise{Level: feature.SingleVoter.Level()}})
 	c.WantRaftCalls("at format version 9", c.Run(3*changeInterval), "demote n2")
+}
+
+func TestStayingMajorityNeedsFormatVersion(t *testing.T) {
+	c := coretest.NewCluster(t, 3, 0)
+	c.Apply(fsm.Command{Raise: &fsm.Raise{Level: feature.SingleVoter.Level()}})
+	for _, name := range []string{"n2", "n3"} {
+		c.Apply(must.Get(c.Core.Controller.SetVotePriority(name, fsm.VoteLow))(t))
+	}
+	c.WantRaftCalls("at format version 9", c.Run(2*changeInterval))
+	c.Apply(fsm.Command{Raise: &fsm.Raise{Level: feature.StayingMajority.Level()}})
+	calls := c.Run(3 * changeInterval)
+	slices.Sort(calls) // the order depends on which node reports the new entry first
+	c.WantRaftCalls("at format version 10", calls, "demote n2", "demote n3")
 }
 
 func TestLeavingVotersAreSpaced(t *testing.T) {

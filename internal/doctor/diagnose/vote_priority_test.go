@@ -1,0 +1,51 @@
+package diagnose
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/votes"
+)
+
+// TestWaitReasonProtectsQuorum checks every cluster of up to five nodes, as its first node reports it.
+// Once `status --wait` passes, the votes are at rest, and the nodes of low priority can be powered off.
+func TestWaitReasonProtectsQuorum(t *testing.T) {
+	const bitsPerNode = 3
+	passed := 0
+	for size := 1; size <= 5; size++ {
+		for bits := range 1 << (bitsPerNode * size) {
+			s := nodestatus.Status{Node: "1", ClusterID: "c", Ready: true, FormatVersion: fsm.Level, Members: voters(size)}
+			for i := range s.Members {
+				m := &s.Members[i]
+				own := bits >> (bitsPerNode * i)
+				m.Voter = own&1 != 0
+				m.Alive = own&2 != 0
+				if own&4 != 0 {
+					m.VotePriority = string(fsm.VoteLow)
+				}
+			}
+			if all, _ := s.VoterCounts(); all > 0 && s.Members[0].Alive && WaitReason(s) == "" {
+				passed++
+				checkSafeToPowerOff(t, s)
+			}
+		}
+	}
+	if passed == 0 {
+		t.Error("WaitReason() always returned a reason, want none for some clusters")
+	}
+}
+
+func checkSafeToPowerOff(t *testing.T, s nodestatus.Status) {
+	t.Helper()
+	if action, i := NewVoteView(s).cluster.Next(); action != votes.None {
+		t.Fatalf("WaitReason() for %+v is empty, want it to wait for the vote of node %d", s.Members, i+1)
+	}
+	keepsRunning := func(m nodestatus.MemberStatus) bool { return m.Alive && !mayLeave(m) }
+	left := len(slices.DeleteFunc(s.AllVoters(), func(m nodestatus.MemberStatus) bool { return !keepsRunning(m) }))
+	if slices.ContainsFunc(s.Members, keepsRunning) && 2*left <= len(s.AllVoters()) {
+		t.Fatalf("WaitReason() for %+v is empty, want a reason: the %d voters that keep running are no majority",
+			s.Members, left)
+	}
+}
