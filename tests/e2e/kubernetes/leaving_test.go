@@ -66,7 +66,7 @@ func TestNarrowSevenNodesToOne(t *testing.T) {
 	in.run("kubectl", "label", "node", staying.name, "ingress=yes")
 	in.run(helmArgs("upgrade", poolArgs, "--set=nodeSelector.ingress=yes")...)
 	in.awaitOnly(staying)
-	in.run("kubectl", "-n", "quorate", "rollout", "status", "daemonset/quorate", "--timeout="+stepTimeout.String())
+	in.awaitPods()
 	in.quorate("status", "--wait", "2m")
 	in.await("the Service responds after the rollout", in.isServed)
 	for _, n := range in.nodes {
@@ -75,7 +75,7 @@ func TestNarrowSevenNodesToOne(t *testing.T) {
 		}
 	}
 	in.run("kubectl", "-n", "quorate", "rollout", "restart", "daemonset/quorate")
-	in.run("kubectl", "-n", "quorate", "rollout", "status", "daemonset/quorate", "--timeout="+stepTimeout.String())
+	in.awaitPods()
 	in.quorate("status", "--wait", "2m")
 
 	in.run(helmArgs("upgrade", poolArgs)...)
@@ -90,9 +90,7 @@ func TestNodesLeaveDaemonSet(t *testing.T) {
 	n1, n2, n3, n4 := in.nodes[0], in.nodes[1], in.nodes[2], in.nodes[3]
 	values := []string{poolArgs, "--set=nodeSelector.ingress=yes", "--set-json=tolerations=[]"}
 	in.run("kubectl", "label", "node", "--all", "ingress=yes")
-	install := helmArgs("install", append(values, "--create-namespace", "--set=image.tag="+release)...)
-	install[slices.Index(install, chartDir)] = in.source(release) + "/deploy/helm/quorate"
-	in.run(install...)
+	in.installRelease(release, values...)
 	in.exposeWeb()
 	in.awaitRollout()
 	in.run(helmArgs("upgrade", "--reset-then-reuse-values", "--set=image.tag=latest")...)
