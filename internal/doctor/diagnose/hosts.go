@@ -21,6 +21,7 @@ func hostFindings(s nodestatus.Status) (out findingList) {
 			out.addAbout(m.Name, finding.NotReady, finding.Warning, "check again in a few seconds, and stop no node meanwhile",
 				"node %s is not in contact with all voters yet", m.Name)
 		case m.Name == s.Node && m.Alive:
+		case !m.Alive && !canObserve(s, m):
 		case !m.Alive && !isStarting(s):
 			out = append(out, escalateIfOutage(s, m, unreachableFinding(s, m)))
 		case m.Alive && m.UnableReason != "":
@@ -35,6 +36,13 @@ func hostFindings(s nodestatus.Status) (out findingList) {
 		}
 	}
 	return out
+}
+
+// canObserve reports whether the reporting node would know if m were running. Two non-voters exchange
+// no renewals, and learn about each other from a majority of the voters.
+func canObserve(s nodestatus.Status, m nodestatus.MemberStatus) bool {
+	isNonvoterSelf := func(n nodestatus.MemberStatus) bool { return n.Name == s.Node && !n.Voter }
+	return s.Quorum || m.Voter || !slices.ContainsFunc(s.Members, isNonvoterSelf)
 }
 
 // unableFinding reports a reachable member that cannot vote.

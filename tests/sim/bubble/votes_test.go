@@ -3,6 +3,7 @@ package bubble
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -146,7 +147,7 @@ func TestLastHostIsCordoned(t *testing.T) {
 	withVoters(t, 3, func(c *testCluster) {
 		last := c.leader()
 		c.setVotePriority(fsm.VoteLow, c.without(last)...)
-		c.awaitVoters(last)
+		last.statusWait(func() {})
 		before := last.proc.member.Raft().VoterLog().Last
 		last.proc.kill(true)
 		last.start()
@@ -157,6 +158,29 @@ func TestLastHostIsCordoned(t *testing.T) {
 		c.setVotePriority(fsm.VoteLow, last)
 		last.statusWait(func() {})
 		c.wantStableVoters(3)
+	})
+}
+
+// A non-voter knows the other non-voters only from the voters' reports, and must not blame them.
+func TestStatusAfterOnlyVoterFails(t *testing.T) {
+	withVoters(t, 3, func(c *testCluster) {
+		voter := c.leader()
+		cordoned := c.without(voter)
+		c.setVotePriority(fsm.VoteLow, cordoned...)
+		for _, h := range c.hosts {
+			h.statusWait(func() {})
+		}
+		voter.proc.kill(true)
+		c.run(time.Minute)
+		found := diagnose.Findings(cordoned[0].status())
+		if len(found) == 0 || !strings.HasPrefix(found[0].Message, "no quorum: "+voter.name()) {
+			c.fail("findings = %+v, want the first to name the failed voter", found)
+		}
+		for _, f := range found {
+			if strings.Contains(f.Message, "majority of voters reaches") || f.Subject.Node == cordoned[1].name() {
+				c.fail("finding %q, want none about the network or the other non-voter", f.Message)
+			}
+		}
 	})
 }
 
