@@ -9,7 +9,21 @@ import (
 	"github.com/quorate/quorate/internal/votes"
 )
 
-// TestWaitReasonProtectsQuorum checks every cluster of up to five nodes, as its first node reports it.
+// The peers of a pod still list the nodes that were removed after the pod started.
+func TestDrainAfterEarlierRemovals(t *testing.T) {
+	s := nodestatus.Status{
+		Node: "1", ClusterID: "c", Ready: true, FormatVersion: fsm.Level, Members: voters(3), ConfiguredNodes: 5,
+	}
+	for i := 1; i < len(s.Members); i++ {
+		s.Members[i].Voter = false
+		s.Members[i].VotePriority = string(fsm.VoteLow)
+	}
+	if got := WaitReason(s); got != "" {
+		t.Errorf("WaitReason() with two of three nodes demoted and five peers = %q, want none", got)
+	}
+}
+
+// TestWaitReasonProtectsQuorum varies which of up to five members vote, are alive and have a low priority.
 // Once `status --wait` passes, the votes are at rest, and the nodes of low priority can be powered off.
 func TestWaitReasonProtectsQuorum(t *testing.T) {
 	const bitsPerNode = 3
