@@ -17,7 +17,8 @@ const (
 	// a higher priority are no majority, provided that a member of such a priority is ready.
 	VoteLow VotePriority = "low"
 	// VoteNone marks a node that is about to leave. It gives up its vote however few voters remain,
-	// provided that a ready member stays, and gets no new one. It requires format version 9.
+	// provided that a member of another priority is ready, and gets no new one. It requires
+	// format version 9.
 	VoteNone VotePriority = "none"
 )
 

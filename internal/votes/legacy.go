@@ -14,7 +14,7 @@ func (c Cluster) legacyAllowsLowVoter() bool {
 	if !feature.SingleVoter.In(c.Level) {
 		return true
 	}
-	return c.count(isRetainedVoter) != 1 && !c.prefersSingleVoter()
+	return c.count(isUsableVoter) != 1 && !c.prefersSingleVoter()
 }
 
 // legacyFindDemotion stands in for findDemotionForMajority.
@@ -25,8 +25,8 @@ func (c Cluster) legacyFindDemotion() int {
 	return c.findDemotable(hasPriority(fsm.VoteLow), 1)
 }
 
-// prefersSingleVoter reports whether the retained voters are two members, of which only one stays.
+// prefersSingleVoter reports whether the usable voters are two members, of which only one stays.
 func (c Cluster) prefersSingleVoter() bool {
-	isMember := func(n Node) bool { return isRetainedVoter(n) && !n.Witness }
-	return c.count(isRetainedVoter) == 2 && c.count(isMember) == 2 && c.count(isStayingVoter) == 1
+	isMember := func(n Node) bool { return isUsableVoter(n) && !n.Witness }
+	return c.count(isUsableVoter) == 2 && c.count(isMember) == 2 && c.count(isStayingVoter) == 1
 }

@@ -54,7 +54,7 @@ const (
 //
 // A node stays unless its priority is low or none. Once no change is left, the voters that stay are
 // a majority, provided that the cluster has a quorum and a ready member stays. Within that rule,
-// nodes of low priority fill up to three votes.
+// nodes of low priority fill up to three votes. A witness keeps its vote, even against the rule.
 //
 // Next takes the first of these steps that is possible:
 //
@@ -87,7 +87,7 @@ func (c Cluster) Next() (Action, int) {
 	if i := c.findDemotionForMajority(); i >= 0 {
 		return Demote, i
 	}
-	if best < 0 || c.Nodes[best].Priority != fsm.VoteHigh || c.count(isRetainedVoter) < election.MaxVoters {
+	if best < 0 || c.Nodes[best].Priority != fsm.VoteHigh || c.count(isUsableVoter) < election.MaxVoters {
 		return None, -1
 	}
 	// A mere preference must not cost a working vote while the cluster already lacks one.
@@ -103,7 +103,7 @@ func (c Cluster) Next() (Action, int) {
 // Unreachable voters count. Adding a node that is about to leave to three voters of which one has
 // failed would only make the quorum depend on that node.
 func (c Cluster) HasFreeVote(p fsm.VotePriority) bool {
-	voters := c.count(isRetainedVoter)
+	voters := c.count(isUsableVoter)
 	switch p {
 	case fsm.VoteNone:
 		return false
@@ -121,7 +121,7 @@ func (c Cluster) allowsLowVoter() bool {
 		return c.legacyAllowsLowVoter()
 	}
 	needsMajority := func(n Node) bool { return isStayingMember(n) && (n.Ready || n.Voter) }
-	return c.count(needsMajority) == 0 || isMajority(c.count(isStayingVoter), c.count(isRetainedVoter)+1)
+	return c.count(needsMajority) == 0 || isMajority(c.count(isStayingVoter), c.count(isUsableVoter)+1)
 }
 
 // findDemotionForMajority returns the voter to demote so that those that stay become a majority, or -1.
@@ -135,7 +135,8 @@ func (c Cluster) findDemotionForMajority() int {
 	}
 	i := c.findDemotable(hasPriority(fsm.VoteLow), 1)
 	if i < 0 && c.count(isVoter) == election.MaxVoters {
-		// The quorum needs every ready voter, and no vote is free for the member that stays.
+		// The quorum needs every ready voter, and no vote is free for the member that stays. A voter
+		// that is not ready makes room, whatever its priority.
 		return c.findDemotable(func(n Node) bool { return !n.Ready }, 1)
 	}
 	return i
@@ -212,17 +213,17 @@ func hasPriority(p fsm.VotePriority) func(Node) bool {
 }
 
 // canTakeOver reports whether n could be the last voter.
-func canTakeOver(n Node) bool { return isRetained(n) && n.Ready && !n.Witness }
+func canTakeOver(n Node) bool { return isUsable(n) && n.Ready && !n.Witness }
 
-// isRetained reports whether the cluster can go on using n as a voter, if only for lack of others.
-func isRetained(n Node) bool { return !n.Removed && n.Priority != fsm.VoteNone }
+// isUsable reports whether the cluster can go on using n as a voter, if only for lack of others.
+func isUsable(n Node) bool { return !n.Removed && n.Priority != fsm.VoteNone }
 
 // isStaying reports whether n is expected to keep running. A witness always is.
-func isStaying(n Node) bool { return isRetained(n) && n.Priority != fsm.VoteLow }
+func isStaying(n Node) bool { return isUsable(n) && n.Priority != fsm.VoteLow }
 
 func isVoter(n Node) bool              { return n.Voter }
 func isReadyVoter(n Node) bool         { return n.Voter && n.Ready && !n.Removed }
-func isRetainedVoter(n Node) bool      { return n.Voter && isRetained(n) }
+func isUsableVoter(n Node) bool        { return n.Voter && isUsable(n) }
 func isStayingVoter(n Node) bool       { return n.Voter && isStaying(n) }
 func isStayingMember(n Node) bool      { return isStaying(n) && !n.Witness }
 func isReadyStayingMember(n Node) bool { return n.Ready && isStayingMember(n) }
