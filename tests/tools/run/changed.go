@@ -44,6 +44,11 @@ func (r *runner) testChanged(since string, all []pkg) error {
 	}
 	begun := time.Now()
 	r.runLane(changedSteps(own))
+	// The controller is a module of its own, so listPackages does not see its packages.
+	inController := func(file string) bool { return strings.HasPrefix(file, controllerStep.dir+"/") }
+	if slices.ContainsFunc(files, inController) {
+		r.runLane([]step{controllerStep})
+	}
 	for len(importers) > 0 && time.Since(begun) < importerBudget && !r.stop.Load() {
 		next := importers[:min(4, len(importers))]
 		importers = importers[len(next):]

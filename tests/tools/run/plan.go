@@ -129,7 +129,7 @@ func longPlan(all []pkg, runs int) []phase {
 }
 
 var (
-	controllerStep = step{name: "controller", dir: "cmd/quorate-services", packages: []string{"."}}
+	controllerStep = step{name: "controller", dir: "cmd/quorate-services", packages: []string{"./..."}}
 	lintStep       = step{
 		name:     "lint",
 		niced:    true,
@@ -162,7 +162,7 @@ func unitSteps(classes packageClasses) []step {
 		{name: "raced", race: true, args: []string{"-parallel", "8"}, skip: large, packages: classes.raced},
 		{name: "unraced", args: []string{"-run", exactly(large)}, packages: largePackages},
 		{name: "plain", packages: classes.plain},
-		{name: "manifests", dir: "tests/e2e/manifests", packages: []string{"."}},
+		{name: "manifests", dir: "tests/e2e/manifests", packages: []string{"./..."}},
 	}
 }
 

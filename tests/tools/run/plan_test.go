@@ -81,3 +81,13 @@ func TestWorkflowRunsEverySuite(t *testing.T) {
 		t.Errorf("%s lacks the line %q", file, want)
 	}
 }
+
+// TestPlansCoverNestedModules checks that a new package of a nested module cannot go untested.
+func TestPlansCoverNestedModules(t *testing.T) {
+	phases := slices.Concat(shortPlan(nil), longPlan(nil, 1))
+	for _, s := range slices.Concat(slices.Concat(phases...)...) {
+		if s.dir != "" && !slices.Equal(s.packages, []string{"./..."}) {
+			t.Errorf("step %s tests the packages %q of the module in %s, want ./...", s.name, s.packages, s.dir)
+		}
+	}
+}
