@@ -200,7 +200,7 @@ func (c *claim) reportIgnoredRequests() {
 	if text == "" {
 		return
 	}
-	fitting := filter(ipFamilies(c.svc), func(v4 bool) bool { return requestedAddr(c.svc, v4).IsValid() })
+	fitting := slicesx.Filter(ipFamilies(c.svc), func(v4 bool) bool { return requestedAddr(c.svc, v4).IsValid() })
 	const advice = "give one IP address, such as 10.0.0.210, for each of spec.ipFamilies %v, separated by a comma"
 	args := []any{text, addressField(c.svc), c.svc.Spec.IPFamilies}
 	switch {

@@ -135,14 +135,14 @@ func endpointCheckTiming(n, nodes int) (interval time.Duration, fall int) {
 // if g does not belong to a Local Service.
 func (pl *plan) nodesWithEndpoints(g *group) []string {
 	ready := pl.endpointsOf(g).ready
-	return filter(pl.members, func(n string) bool { return ready[n] && !slices.Contains(g.excludedNodes, n) })
+	return slicesx.Filter(pl.members, func(n string) bool { return ready[n] && !slices.Contains(g.excludedNodes, n) })
 }
 
 // betterOwners returns the nodes that g should move to because its owner has no ready endpoint, is
 // cordoned or is not the preferred node. It returns nil if g should stay, or does not belong to a
 // Local Service.
 func (pl *plan) betterOwners(g *group) []string {
-	best := pl.bestNodes(g, filter(pl.nodesWithEndpoints(g), pl.isUsable))
+	best := pl.bestNodes(g, slicesx.Filter(pl.nodesWithEndpoints(g), pl.isUsable))
 	// The daemon does not fail back after a move, such as the one that followed the pod away.
 	awaitsFailback := g.moved && g.owner != g.preferredNode && slices.Contains(best, g.preferredNode)
 	if awaitsFailback && slices.Contains(best, g.owner) {
@@ -198,8 +198,8 @@ func (pl *plan) rankTargets(g *group, nodes []string, load map[string]int) []str
 		nodes = slices.Insert(nodes, 0, g.preferredNode)
 	}
 	endpoints := pl.endpointsOf(g)
-	current := filter(nodes, func(n string) bool { return !endpoints.outdated[n] })
-	lastResort := filter(nodes, func(n string) bool { return endpoints.outdated[n] && !endpoints.mustWait(n, g.owner) })
+	current := slicesx.Filter(nodes, func(n string) bool { return !endpoints.outdated[n] })
+	lastResort := slicesx.Filter(nodes, func(n string) bool { return endpoints.outdated[n] && !endpoints.mustWait(n, g.owner) })
 	return append(current, lastResort...)
 }
 

@@ -3,6 +3,8 @@ package main
 import (
 	"maps"
 	"time"
+
+	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 // The health check of a Local Service tolerates proxyRestartGrace of failures, so it still passes on
@@ -90,13 +92,13 @@ func (pl *plan) endpointsOf(g *group) endpointNodes {
 // failover never waits for the controller.
 func (pl *plan) suspendedNodes(g *group) []string {
 	endpoints := pl.endpointsOf(g)
-	alternatives := filter(pl.nodesWithEndpoints(g), func(n string) bool {
+	alternatives := slicesx.Filter(pl.nodesWithEndpoints(g), func(n string) bool {
 		return n != g.owner && !endpoints.outdated[n] && pl.isUsable(n) && !pl.drained[n]
 	})
 	if len(alternatives) == 0 || g.starting {
 		return nil
 	}
-	return filter(pl.members, func(n string) bool { return n != g.owner && endpoints.mustWait(n, g.owner) })
+	return slicesx.Filter(pl.members, func(n string) bool { return n != g.owner && endpoints.mustWait(n, g.owner) })
 }
 
 // mustWait reports whether a VIP must not move from its owner to the node before that has a current

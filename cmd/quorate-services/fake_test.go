@@ -97,7 +97,7 @@ func (d *fakeDaemon) Apply(ctx context.Context, req api.ApplyRequest) (api.Appli
 	owners := map[string]string{}
 	var refused []api.KeyError
 	for _, g := range doc.Groups {
-		allowed := filter(nodes, func(n string) bool { p, listed := g.Priority[n]; return !listed || p > 0 })
+		allowed := slicesx.Filter(nodes, func(n string) bool { p, listed := g.Priority[n]; return !listed || p > 0 })
 		owners[g.Name] = d.owners[g.Name]
 		if len(allowed) > 0 && !slices.Contains(allowed, owners[g.Name]) {
 			owners[g.Name] = allowed[0]

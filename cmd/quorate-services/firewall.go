@@ -70,7 +70,7 @@ type firewallInput struct {
 func (in firewallInput) nextRules(
 	previous portRules, listLocal func() (map[netip.Addr]bool, error),
 ) (portRules, error) {
-	own := filter(in.status.VIPs, func(v nodestatus.VIPStatus) bool { return v.Part == in.part })
+	own := slicesx.Filter(in.status.VIPs, func(v nodestatus.VIPStatus) bool { return v.Part == in.part })
 	if in.status.Revision <= in.request.Revision {
 		own = append(own, in.request.asGroup())
 	}
@@ -87,7 +87,7 @@ func (in firewallInput) nextRules(
 		if v.Part == in.part {
 			continue
 		}
-		for _, a := range groupAddrs(v) {
+		for _, a := range v.Addrs() {
 			delete(vips, a)
 		}
 	}
@@ -216,7 +216,7 @@ func selectProtected(
 	known := slicesx.Set(previous)
 	var local map[netip.Addr]bool
 	for _, v := range groups {
-		for _, a := range groupAddrs(v) {
+		for _, a := range v.Addrs() {
 			proven := known[a] || v.Open
 			if !proven && local == nil {
 				if local, err = listLocal(); err != nil {

@@ -120,7 +120,7 @@ func (c *controller) computeBackends() portBackends {
 	}
 	services := listCached[corev1.Service](c.allServices)
 	var vips []netip.Addr
-	for _, s := range filter(services, c.managesService) {
+	for _, s := range slicesx.Filter(services, c.managesService) {
 		vips = append(vips, publishedAddrs(s)...)
 	}
 	return newPortBackends(services, listCached[discoveryv1.EndpointSlice](cached), slicesx.Set(vips))

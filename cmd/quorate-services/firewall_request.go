@@ -126,7 +126,7 @@ func (c *controller) closeNewVIPs(ctx context.Context, st nodestatus.Status, gro
 	}
 	configured := indexGroups(st)
 	all := slicesx.Map(groups, func(g group) netip.Addr { return g.addr })
-	added := filter(all, func(a netip.Addr) bool { return configured[a].Name == "" })
+	added := slicesx.Filter(all, func(a netip.Addr) bool { return configured[a].Name == "" })
 	slices.SortFunc(added, netip.Addr.Compare)
 	last := c.state.Close
 	if len(added) == 0 {
@@ -149,7 +149,7 @@ func (c *controller) closeNewVIPs(ctx context.Context, st nodestatus.Status, gro
 			slog.Warn("the controller on a node has not closed the ports of new VIPs; they avoid that node",
 				"node", member)
 		}
-		earlier := filter(all, func(a netip.Addr) bool { return previous.vips[a] })
+		earlier := slicesx.Filter(all, func(a netip.Addr) bool { return previous.vips[a] })
 		c.lateMembers[member] = lateMember{c.watchedState.confirmedBy(member), slicesx.Set(append(earlier, added...))}
 	}
 	return err
@@ -171,7 +171,7 @@ func (c *controller) awaitConfirmations(ctx context.Context, st nodestatus.Statu
 	}
 	for {
 		c.watchedState.refresh(c.stateConfigMap)
-		missing = filter(missing, func(m string) bool { return c.watchedState.confirmedBy(m) != c.state.Close.ID })
+		missing = slicesx.Filter(missing, func(m string) bool { return c.watchedState.confirmedBy(m) != c.state.Close.ID })
 		if ctx.Err() != nil || !slices.ContainsFunc(missing, isExpected) {
 			return missing
 		}

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/internal/util/nftable"
+	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 const (
@@ -102,7 +103,7 @@ func (r portRules) content(basic bool) *nftable.Content {
 	prerouting := nftable.Chain{Name: "prerouting", Hook: unix.NF_INET_PRE_ROUTING, Priority: beforeDNAT}
 	var vipSets, portSets []nftable.Set
 	for _, f := range tableFamilies {
-		vips := nftable.KeysOf(filter(r.vips, f.contains), netip.Addr.AsSlice)
+		vips := nftable.KeysOf(slicesx.Filter(r.vips, f.contains), netip.Addr.AsSlice)
 		vipSets = append(vipSets, nftable.Set{Name: f.vipSet, KeyType: f.addrType, Keys: vips})
 		portSets = append(portSets,
 			nftable.Set{Name: f.portSet, KeyType: f.portType(), Keys: f.portKeys(r.open)},

@@ -91,10 +91,10 @@ func (c *controller) refreshPools(ctx context.Context, vips []netip.Addr) error 
 		misplaced = append(misplaced, notApplied(o.GetKind(), &o, false, problem))
 		return false
 	}
-	c.poolObjects = filter(pools, trusted)
+	c.poolObjects = slicesx.Filter(pools, trusted)
 	previous := c.state.poolConfig
 	c.state.poolConfig, c.poolWarnings = c.state.update(decodeObjects[addressPool](c.poolObjects),
-		decodeObjects[l2Advertisement](filter(ads, trusted)), vips)
+		decodeObjects[l2Advertisement](slicesx.Filter(ads, trusted)), vips)
 	if !reflect.DeepEqual(previous, c.state.poolConfig) {
 		clear(c.refusals) // the edit may be the fix that a condition asked for
 	}

@@ -123,7 +123,7 @@ func (p *ownPod) followAddress(ctx context.Context) (deleted bool, err error) {
 	// running holds none.
 	st, _ := p.daemon.Status(ctx)
 	for _, v := range st.VIPs {
-		if slices.Contains(groupAddrs(v), next) {
+		if slices.Contains(v.Addrs(), next) {
 			return false, nil
 		}
 	}

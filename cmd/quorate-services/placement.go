@@ -119,7 +119,7 @@ func (pl *plan) placeGroup(g *group) bool {
 	}
 	capable := pl.chooseInterface(g, scope)
 	allowed := pl.selectNodes(g, capable)
-	g.excludedNodes = filter(pl.members, func(n string) bool { return !slices.Contains(allowed, n) })
+	g.excludedNodes = slicesx.Filter(pl.members, func(n string) bool { return !slices.Contains(allowed, n) })
 
 	pl.placements[g.addr] = placement{g.Interface, scope.nodes, allowed}
 
@@ -175,14 +175,14 @@ func (pl *plan) scopesFor(c *claim, a netip.Addr) []*announceScope {
 	if p == nil || p.fromFlag {
 		return []*announceScope{{nodes: pl.members, interfaces: []string{pl.defaultInterface}}}
 	}
-	return filter(p.scopes, func(s *announceScope) bool { return s.services.match(c.svc.Labels, true) })
+	return slicesx.Filter(p.scopes, func(s *announceScope) bool { return s.services.match(c.svc.Labels, true) })
 }
 
 // chooseInterface sets g's interface to the one in scope that the most nodes can use, and returns
 // those nodes. If no running node can use any of them, a configured VIP stays on its interface.
 func (pl *plan) chooseInterface(g *group, scope announceScope) (capable []string) {
 	nodesFor := func(iface string) []string {
-		return filter(pl.members, func(n string) bool {
+		return slicesx.Filter(pl.members, func(n string) bool {
 			return slices.Contains(scope.nodes, n) && pl.refusals[placementKey{g.addr, iface, n}].reason == ""
 		})
 	}
@@ -221,9 +221,9 @@ func (s *nodeStates) isAvoided(g *group, node string) bool {
 // selectNodes returns the nodes among capable that may hold g. An avoided node is included only if
 // the Service would be down without it.
 func (pl *plan) selectNodes(g *group, capable []string) []string {
-	needed := pl.bestNodes(g, filter(capable, pl.isUsable))
+	needed := pl.bestNodes(g, slicesx.Filter(capable, pl.isUsable))
 	local := localBackendsKey(g.services[0]) != ""
-	return filter(capable, func(n string) bool {
+	return slicesx.Filter(capable, func(n string) bool {
 		// The owner of a Local Service is moved by followEndpoints, once another node is ready for
 		// the traffic. Without knowledge of the endpoints, any node may be the only one with a pod.
 		servesLocally := local &&
@@ -241,19 +241,9 @@ func (pl *plan) bestNodes(g *group, usable []string) []string {
 		func(n string) bool { return endpoints.serving[n] },
 		func(n string) bool { return !pl.isAvoided(g, n) },
 	} {
-		if subset := filter(usable, preferred); len(subset) > 0 {
+		if subset := slicesx.Filter(usable, preferred); len(subset) > 0 {
 			usable = subset
 		}
 	}
 	return usable
-}
-
-// filter returns a new slice with the elements for which keep returns true.
-func filter[T any](all []T, keep func(T) bool) (out []T) {
-	for _, v := range all {
-		if keep(v) {
-			out = append(out, v)
-		}
-	}
-	return out
 }

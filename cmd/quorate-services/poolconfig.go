@@ -156,7 +156,7 @@ func (c *poolConfig) retirePools(prev poolConfig, vips []netip.Addr) (warnings [
 	})
 	for _, r := range append(candidates, prev.Retired...) {
 		parsed, _ := r.Pool.toPool(nil)
-		stranded := filter(orphans, parsed.contains)
+		stranded := slicesx.Filter(orphans, parsed.contains)
 		if len(stranded) == 0 {
 			continue
 		}
@@ -181,7 +181,7 @@ func (c *poolConfig) retirePools(prev poolConfig, vips []netip.Addr) (warnings [
 }
 
 func (c *poolConfig) advertisementsFor(p addressPool) []l2Advertisement {
-	return filter(c.Advertisements, func(a l2Advertisement) bool { return a.selects(p) })
+	return slicesx.Filter(c.Advertisements, func(a l2Advertisement) bool { return a.selects(p) })
 }
 
 // resolve converts the configuration to pools: first one for each element of c.Pools, then the

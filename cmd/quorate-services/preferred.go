@@ -60,7 +60,7 @@ func (g *group) hasHeadStart() bool {
 // is none or it should not get the VIP now. If the Services disagree, the oldest one decides.
 func (pl *plan) preferredMember(g *group) string {
 	preference := func(c *claim) string { return c.svc.Annotations[preferredNodeAnnotation] }
-	claims := filter(pl.claimsByAddr[g.addr], func(c *claim) bool { return preference(c) != "" })
+	claims := slicesx.Filter(pl.claimsByAddr[g.addr], func(c *claim) bool { return preference(c) != "" })
 	if len(claims) == 0 {
 		return ""
 	}

@@ -127,7 +127,7 @@ func (pl *plan) isHandingOver(c *claim, a netip.Addr) bool {
 // addrsToPublish returns the addresses for the Service's status. A new VIP is published only once
 // it is up, and until then the address that it replaces stays.
 func (c *claim) addrsToPublish(isUp func(netip.Addr) bool) []netip.Addr {
-	return filter(slicesx.Map(c.addrs, func(a netip.Addr) netip.Addr {
+	return slicesx.Filter(slicesx.Map(c.addrs, func(a netip.Addr) netip.Addr {
 		if isUp(a) || slices.Contains(publishedAddrs(c.svc), a) {
 			return a
 		}

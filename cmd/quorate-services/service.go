@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 // kubeVIPAnnotation is the annotation with which a Service requests addresses from kube-vip.
@@ -125,7 +127,7 @@ func externalAddrs(s *corev1.Service) (out []netip.Addr) {
 
 // indexExternalIPs returns the Services that list each address in spec.externalIPs, oldest first.
 func indexExternalIPs(all []*corev1.Service) map[netip.Addr][]*corev1.Service {
-	users := filter(all, func(s *corev1.Service) bool { return len(s.Spec.ExternalIPs) > 0 })
+	users := slicesx.Filter(all, func(s *corev1.Service) bool { return len(s.Spec.ExternalIPs) > 0 })
 	slices.SortFunc(users, func(a, b *corev1.Service) int { return olderFirst(a.ObjectMeta, b.ObjectMeta) })
 	out := map[netip.Addr][]*corev1.Service{}
 	for _, s := range users {

@@ -17,6 +17,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 // conditionType is the condition of a Service that reports whether its VIPs are up.
@@ -45,7 +46,7 @@ type statusPass struct {
 func indexGroups(st nodestatus.Status) map[netip.Addr]nodestatus.VIPStatus {
 	out := map[netip.Addr]nodestatus.VIPStatus{}
 	for _, v := range st.VIPs {
-		for _, a := range groupAddrs(v) {
+		for _, a := range v.Addrs() {
 			out[a] = v
 		}
 	}
@@ -182,7 +183,7 @@ func (p *statusPass) reportDown(ctx context.Context, cl *claim, a netip.Addr) {
 	v := p.groupsByAddr[a]
 	if v.Open {
 		if reason, text := p.plan.forwardingProblem(cl.svc, v.Owner); overdue && cl.reason == "" {
-			others := filter(p.plan.members, func(m string) bool { return m != v.Owner })
+			others := slicesx.Filter(p.plan.members, func(m string) bool { return m != v.Owner })
 			text += p.plan.explainByNode(others, func(m string) string { return p.plan.explainExclusion(a, m) })
 			cl.setProblem(reason, "VIP %s is on node %s, which %s", a, p.plan.nodeName(v.Owner), text)
 		}
@@ -219,7 +220,7 @@ func (c *controller) reportOutage(ctx context.Context, st nodestatus.Status, rea
 	groups := indexGroups(st)
 	up := map[types.NamespacedName]bool{}
 	var updates []statusUpdate
-	for _, s := range filter(listCached[corev1.Service](c.allServices), c.managesService) {
+	for _, s := range slicesx.Filter(listCached[corev1.Service](c.allServices), c.managesService) {
 		published := publishedAddrs(s)
 		up[namespacedName(s)] = len(published) > 0 &&
 			!slices.ContainsFunc(published, func(a netip.Addr) bool { return !groups[a].Open })

@@ -12,6 +12,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/protocol/feature"
+	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 const defaultVoterSelector = "node-role.kubernetes.io/control-plane"
@@ -82,7 +83,7 @@ func (c *controller) setVotePriorities(
 	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
 	priorities := votePriorities(c.nodesByMemberName(st), c.voterSelector)
-	for _, m := range filter(st.Members, match) {
+	for _, m := range slicesx.Filter(st.Members, match) {
 		want, ok := priorities[m.Name]
 		isCurrent := !ok && !isLeaving(m) || want == fsm.VotePriority(m.VotePriority)
 		if isCurrent {

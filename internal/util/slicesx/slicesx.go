@@ -64,3 +64,13 @@ func GroupBy[T any, K comparable](all []T, keyOf func(T) K) (out [][]T) {
 	}
 	return out
 }
+
+// Filter returns a new slice with the elements for which keep returns true.
+func Filter[T any](all []T, keep func(T) bool) (out []T) {
+	for _, v := range all {
+		if keep(v) {
+			out = append(out, v)
+		}
+	}
+	return out
+}
