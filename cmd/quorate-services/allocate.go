@@ -9,6 +9,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/quorate/quorate/cmd/quorate-services/internal/service"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
@@ -63,7 +64,7 @@ func (pl *plan) checkPool(s *corev1.Service, a netip.Addr) string {
 	case p.allowsService != nil && !p.allowsService(s):
 		return "is in IPAddressPool " + p.name + ", whose spec.serviceAllocation does not select this Service"
 	}
-	return fmt.Sprintf("is not in the pool %.253q, which %s selects", requestedPool(s), poolField(s))
+	return fmt.Sprintf("is not in the pool %.253q, which %s selects", service.RequestedPool(s), service.PoolField(s))
 }
 
 // checkOtherUses returns what keeps a Service from getting the address a, apart from the pools and
@@ -80,12 +81,12 @@ func (pl *plan) checkExternalIPs(s *corev1.Service, a netip.Addr) string {
 		if o.UID == s.UID {
 			continue
 		}
-		use := "is in spec.externalIPs of Service " + serviceKey(o)
+		use := "is in spec.externalIPs of Service " + service.Key(o)
 		if port, found := commonPort(s, o); found {
 			return fmt.Sprintf("%s, which also uses port %d in spec.ports", use, port)
 		}
-		related := s.Namespace == o.Namespace || sharingKey(s) != "" && sharingKey(s) == sharingKey(o)
-		agreed := related && slices.Contains(requestedAddrs(s), a)
+		related := s.Namespace == o.Namespace || service.SharingKey(s) != "" && service.SharingKey(s) == service.SharingKey(o)
+		agreed := related && slices.Contains(service.RequestedAddrs(s), a)
 		if !agreed && pl.claimsByAddr[a] == nil {
 			return use + sharingHint
 		}
@@ -129,12 +130,12 @@ func (pl *plan) assignFromPool(c *claim, v4 bool) {
 // needsPoolAddr reports whether the controller must choose an address of one family for a Service.
 // A Service that already has one gives it up only to move to a pool that it names.
 func (pl *plan) needsPoolAddr(c *claim, v4 bool) bool {
-	invalidRequest := requestedAddrsText(c.svc) != "" && len(requestedAddrs(c.svc)) == 0
+	invalidRequest := service.RequestedAddrsText(c.svc) != "" && len(service.RequestedAddrs(c.svc)) == 0
 	if invalidRequest || c.sharingConflict || requestedAddr(c.svc, v4).IsValid() {
 		return false
 	}
 	current := c.assignedAddr(v4)
-	return !current.IsValid() || requestedPool(c.svc) != "" && pl.pools.findContaining(c.svc, current) == nil
+	return !current.IsValid() || service.RequestedPool(c.svc) != "" && pl.pools.findContaining(c.svc, current) == nil
 }
 
 // candidatePools returns the pools from which a Service may get an address of one family, best
@@ -145,7 +146,7 @@ func (pl *plan) candidatePools(c *claim, v4 bool) []*pool {
 	var both, rest []*pool
 	for _, p := range pl.pools.forService(c.svc) {
 		hasOther := other.IsValid() && p.contains(other)
-		requested := requestedPool(c.svc) != "" || hasOther && other == requestedAddr(c.svc, !v4)
+		requested := service.RequestedPool(c.svc) != "" || hasOther && other == requestedAddr(c.svc, !v4)
 		if p.explicitOnly && !requested {
 			continue
 		}
@@ -160,7 +161,7 @@ func (pl *plan) candidatePools(c *claim, v4 bool) []*pool {
 
 // firstAvailable returns the first address of p that is free or that c can share, or the zero Addr.
 func (pl *plan) firstAvailable(c *claim, p *pool, v4 bool) netip.Addr {
-	wantsToShare := sharingKey(c.svc) != ""
+	wantsToShare := service.SharingKey(c.svc) != ""
 	return p.firstFree(v4, func(a netip.Addr) bool {
 		if pl.claimsByAddr[a] != nil && !wantsToShare {
 			return false
@@ -171,18 +172,18 @@ func (pl *plan) firstAvailable(c *claim, p *pool, v4 bool) netip.Addr {
 
 // explainNoAddress returns why no pool has an address of one family for a Service.
 func (pl *plan) explainNoAddress(s *corev1.Service, v4 bool) string {
-	name := requestedPool(s)
+	name := service.RequestedPool(s)
 	visible := slices.ContainsFunc(pl.pools, func(p *pool) bool { return !p.retired && (name == "" || p.name == name) })
 	allowed := pl.pools.forService(s)
 	switch {
 	case !visible && name != "":
-		return fmt.Sprintf("the controller sees no pool %.253q: correct %s; %s", name, poolField(s), poolSourcesHint)
+		return fmt.Sprintf("the controller sees no pool %.253q: correct %s; %s", name, service.PoolField(s), poolSourcesHint)
 	case !visible:
 		return "the controller sees no pool: create an IPAddressPool or set --pool; " + poolSourcesHint
 	case len(allowed) == 0:
 		return "this Service may use no pool: change spec.serviceAllocation of an IPAddressPool to select it"
 	case name == "" && !slices.ContainsFunc(allowed, func(p *pool) bool { return !p.explicitOnly }):
-		return "no pool assigns addresses automatically: select one with " + poolField(s) +
+		return "no pool assigns addresses automatically: select one with " + service.PoolField(s) +
 			", or set spec.autoAssign of an IPAddressPool to true"
 	}
 	family := corev1.IPv6Protocol
@@ -190,19 +191,19 @@ func (pl *plan) explainNoAddress(s *corev1.Service, v4 bool) string {
 		family = corev1.IPv4Protocol
 	}
 	return fmt.Sprintf("no pool has a free %s address for this Service: extend spec.addresses of an IPAddressPool "+
-		"or --pool, delete a Service, or select another pool with %s", family, poolField(s))
+		"or --pool, delete a Service, or select another pool with %s", family, service.PoolField(s))
 }
 
 // reportIgnoredRequests reports requested addresses that are invalid, or that do not fit the IP
 // families of the Service. That is only a warning if another requested address does fit.
 func (c *claim) reportIgnoredRequests() {
-	text := requestedAddrsText(c.svc)
+	text := service.RequestedAddrsText(c.svc)
 	if text == "" {
 		return
 	}
 	fitting := slicesx.Filter(ipFamilies(c.svc), func(v4 bool) bool { return requestedAddr(c.svc, v4).IsValid() })
 	const advice = "give one IP address, such as 10.0.0.210, for each of spec.ipFamilies %v, separated by a comma"
-	args := []any{text, addressField(c.svc), c.svc.Spec.IPFamilies}
+	args := []any{text, service.AddressField(c.svc), c.svc.Spec.IPFamilies}
 	switch {
 	case len(fitting) == 0:
 		c.setProblem("AddressRefused", "the requested address %.100q in %s is invalid: "+advice, args...)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 
+	"github.com/quorate/quorate/cmd/quorate-services/internal/service"
 	"github.com/quorate/quorate/election/raftnode"
 	"github.com/quorate/quorate/fsm"
 )
@@ -70,7 +71,7 @@ func checkRename(st *fsm.State, self fsm.InstanceID, name string) error {
 	}
 	for _, g := range st.Document.Groups {
 		// The controller updates the priorities of its own groups.
-		if _, listed := g.Priority[member.Name]; listed && g.Part != defaultPart {
+		if _, listed := g.Priority[member.Name]; listed && g.Part != service.DefaultPart {
 			return fmt.Errorf("the priority of group %s lists %s", g.Name, member.Name)
 		}
 	}

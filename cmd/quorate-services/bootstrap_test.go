@@ -18,6 +18,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/quorate/quorate/cmd/quorate-services/internal/service"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/paths/addressfile"
@@ -426,7 +427,7 @@ func TestCheckRename(t *testing.T) {
 	st.Document = must.Get(config.ParseDocument("groups", []byte(`vips:
   a: {addresses: [10.0.0.200/24], priority: {host1: 0}}
   b: {addresses: [10.0.0.201/24], priority: {host2: 0}}`)))(t)
-	st.Document.Groups[0].Part = defaultPart
+	st.Document.Groups[0].Part = service.DefaultPart
 	for _, tt := range []struct {
 		id         byte
 		name, want string

@@ -16,7 +16,7 @@ import (
 func TestLoadBalancerClassFilter(t *testing.T) {
 	c := &controller{class: "quorate/vip"}
 	other := "foo"
-	s := service("web", 1, "", "", 80)
+	s := newService("web", 1, "", "", 80)
 	s.Spec.Type = corev1.ServiceTypeLoadBalancer
 	for _, want := range []bool{false, true} {
 		c.serveUnclassed = want

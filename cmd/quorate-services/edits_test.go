@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/quorate/quorate/cmd/quorate-services/internal/service"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/slicesx"
 	"github.com/quorate/quorate/tests/testutil/must"
@@ -208,7 +209,7 @@ func TestForeignAddressesAreNotAssigned(t *testing.T) {
 func TestKubeVIPAnnotation(t *testing.T) {
 	f := newFixture(t)
 	web := f.addService("web", 80)
-	web.Annotations[kubeVIPAnnotation] = "10.0.0.215"
+	web.Annotations["kube-vip.io/loadbalancerIPs"] = "10.0.0.215"
 	f.expect(web, "[10.0.0.215] n1 True Answered")
 }
 
@@ -229,7 +230,7 @@ func TestARPInterfaces(t *testing.T) {
 		}))
 		var cached stateCache
 		cached.refresh(watched)
-		if got := fmt.Sprint(cached.interfaces[publishedAddrs(web)[0]].ARP); got != tt.want {
+		if got := fmt.Sprint(cached.interfaces[service.PublishedAddrs(web)[0]].ARP); got != tt.want {
 			t.Errorf("with advertisements on %s and %s, ARP interfaces of the VIP = %s, want %s",
 				tt.first, tt.second, got, tt.want)
 		}

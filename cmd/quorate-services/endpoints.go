@@ -13,6 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/tools/cache"
 
+	"github.com/quorate/quorate/cmd/quorate-services/internal/service"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
@@ -52,7 +53,7 @@ func (c *controller) watchEndpointSlices(ctx context.Context) *optionalCache {
 			if !ok {
 				return
 			}
-			s, found, _ := c.allServices.GetByKey(sliceServiceKey(slice))
+			s, found, _ := c.allServices.GetByKey(service.KeyOfSlice(slice))
 			if found {
 				c.portWatch.notify(s)
 			}
@@ -79,12 +80,8 @@ func trimEndpointSlice(obj any) (any, error) {
 	return obj, nil
 }
 
-func sliceServiceKey(s *discoveryv1.EndpointSlice) string {
-	return s.Namespace + "/" + s.Labels[discoveryv1.LabelServiceName]
-}
-
 // localEndpoints returns the endpoints of the Services that have the Local traffic policy, keyed by
-// serviceKey. nodes is keyed by member name.
+// service.Key. nodes is keyed by member name.
 func localEndpoints(
 	services []*corev1.Service, all []*discoveryv1.EndpointSlice, nodes map[string]*corev1.Node,
 ) map[string]endpointNodes {
@@ -92,14 +89,14 @@ func localEndpoints(
 	members := map[string]string{}
 	for _, s := range services {
 		if localBackendsKey(s) != "" {
-			out[serviceKey(s)] = endpointNodes{map[string]bool{}, map[string]bool{}, map[string]bool{}}
+			out[service.Key(s)] = endpointNodes{map[string]bool{}, map[string]bool{}, map[string]bool{}}
 		}
 	}
 	for member, n := range nodes {
 		members[n.Name] = member
 	}
 	for _, slice := range all {
-		found, local := out[sliceServiceKey(slice)]
+		found, local := out[service.KeyOfSlice(slice)]
 		for _, e := range slice.Endpoints {
 			if !local || e.NodeName == nil {
 				continue

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"time"
 
+	"github.com/quorate/quorate/cmd/quorate-services/internal/service"
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
@@ -35,7 +36,7 @@ type endpointRecord struct {
 	outdatedUntil time.Time // from then on, the result of the health check is current
 }
 
-// observe records the current endpoints, which are keyed by serviceKey, and fills in their field
+// observe records the current endpoints, which are keyed by service.Key, and fills in their field
 // outdated.
 func (h *endpointHistory) observe(now time.Time, endpoints map[string]endpointNodes) {
 	if h.records == nil {
@@ -84,7 +85,7 @@ func (pl *plan) endpointsOf(g *group) endpointNodes {
 	if pl.endpoints == nil {
 		return endpointNodes{}
 	}
-	return pl.endpoints[serviceKey(g.services[0])]
+	return pl.endpoints[service.Key(g.services[0])]
 }
 
 // suspendedNodes returns the standbys that the daemon must not choose for g, because their result

@@ -13,6 +13,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/quorate/quorate/cmd/quorate-services/internal/service"
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/api"
@@ -30,7 +31,7 @@ const (
 
 // otherAddressHint returns the sentence that follows the reason why an address is unavailable.
 func otherAddressHint(s *corev1.Service) string {
-	return ". To use another address, set " + addressField(s)
+	return ". To use another address, set " + service.AddressField(s)
 }
 
 // interfaceField names the setting that selects the interface of the VIP a.

@@ -25,6 +25,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 	"sigs.k8s.io/yaml"
 
+	"github.com/quorate/quorate/cmd/quorate-services/internal/service"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/config"
@@ -270,7 +271,7 @@ func (f *fixture) locked(fn func()) {
 
 // addService adds a managed Service that is newer than all others. Tests edit it in place.
 func (f *fixture) addService(name string, port int32) *corev1.Service {
-	s := service(name, -len(f.services.List()), "", "", port)
+	s := newService(name, -len(f.services.List()), "", "", port)
 	s.Spec.Type = corev1.ServiceTypeLoadBalancer
 	s.Spec.LoadBalancerClass = new("quorate/vip")
 	must.Do(f.t, f.services.Add(s))
@@ -314,7 +315,7 @@ func (f *fixture) node(name string) *corev1.Node {
 // group returns the configured group of the VIP in a Service's status.
 func (f *fixture) group(s *corev1.Service) fsm.Group {
 	g, _ := slicesx.Find(f.cluster.doc.Groups, func(g fsm.Group) bool {
-		return slices.Contains(publishedAddrs(s), g.Addresses[0].Addr())
+		return slices.Contains(service.PublishedAddrs(s), g.Addresses[0].Addr())
 	})
 	return g
 }
@@ -332,7 +333,7 @@ func (f *fixture) expectNow(s *corev1.Service, want string) {
 	if c == nil {
 		c = &metav1.Condition{}
 	}
-	summary := fmt.Sprint(publishedAddrs(s), " ", f.cluster.owners[f.group(s).Name], " ", c.Status, " ", c.Reason)
+	summary := fmt.Sprint(service.PublishedAddrs(s), " ", f.cluster.owners[f.group(s).Name], " ", c.Status, " ", c.Reason)
 	got := strings.Join(strings.Fields(summary), " ")
 	if got != want {
 		f.t.Errorf("Service %s: VIPs, owner and condition = %q (message %q), want %q", s.Name, got, c.Message, want)

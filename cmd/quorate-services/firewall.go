@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/quorate/quorate/cmd/quorate-services/internal/service"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/nftable"
 	"github.com/quorate/quorate/internal/util/slicesx"
@@ -119,7 +120,7 @@ func servicePorts(services []*corev1.Service, vips map[netip.Addr]bool) map[vipP
 // status or in spec.externalIPs. The second value is the name of the port.
 func portsAtVIPs(s *corev1.Service, vips map[netip.Addr]bool) iter.Seq2[vipPort, string] {
 	return func(yield func(vipPort, string) bool) {
-		for _, a := range append(publishedAddrs(s), externalAddrs(s)...) {
+		for _, a := range append(service.PublishedAddrs(s), service.ExternalAddrs(s)...) {
 			for _, p := range s.Spec.Ports {
 				if vips[a] && !yield(newVIPPort(a, p), p.Name) {
 					return

@@ -16,6 +16,7 @@ import (
 	netutils "k8s.io/utils/net"
 	"k8s.io/utils/ptr"
 
+	"github.com/quorate/quorate/cmd/quorate-services/internal/service"
 	"github.com/quorate/quorate/internal/util/slicesx"
 	"github.com/quorate/quorate/internal/util/syncx"
 )
@@ -68,7 +69,7 @@ func newPortBackends(
 ) portBackends {
 	byService := map[string][]*discoveryv1.EndpointSlice{}
 	for _, slice := range all {
-		key := sliceServiceKey(slice)
+		key := service.KeyOfSlice(slice)
 		byService[key] = append(byService[key], slice)
 	}
 	backends := portBackends{}
@@ -78,7 +79,7 @@ func newPortBackends(
 		for p, name := range portsAtVIPs(s, vips) {
 			b := backends[p]
 			b.services = append(b.services, s)
-			for _, slice := range byService[serviceKey(s)] {
+			for _, slice := range byService[service.Key(s)] {
 				b.addSlice(slice, p.vip.Is4(), name)
 			}
 			backends[p] = b
@@ -121,7 +122,7 @@ func (c *controller) computeBackends() portBackends {
 	services := listCached[corev1.Service](c.allServices)
 	var vips []netip.Addr
 	for _, s := range slicesx.Filter(services, c.managesService) {
-		vips = append(vips, publishedAddrs(s)...)
+		vips = append(vips, service.PublishedAddrs(s)...)
 	}
 	return newPortBackends(services, listCached[discoveryv1.EndpointSlice](cached), slicesx.Set(vips))
 }

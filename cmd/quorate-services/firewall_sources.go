@@ -12,6 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	netutils "k8s.io/utils/net"
 
+	"github.com/quorate/quorate/cmd/quorate-services/internal/service"
 	"github.com/quorate/quorate/internal/util/nftable"
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
@@ -47,7 +48,7 @@ func sourceRanges(s *corev1.Service, v4 bool) (ranges []netip.Prefix) {
 func sourceRestrictions(services []*corev1.Service, vips map[netip.Addr]bool) []sourceRestriction {
 	byRanges := map[string]sourceRestriction{}
 	for _, s := range services {
-		for _, a := range publishedAddrs(s) {
+		for _, a := range service.PublishedAddrs(s) {
 			ranges := sourceRanges(s, a.Is4())
 			if !vips[a] || len(ranges) == 0 {
 				continue

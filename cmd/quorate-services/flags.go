@@ -7,9 +7,9 @@ import (
 	"strings"
 
 	"k8s.io/apimachinery/pkg/labels"
-)
 
-const defaultPart = "services"
+	"github.com/quorate/quorate/cmd/quorate-services/internal/service"
+)
 
 // options holds the flags that are not fields of the controller.
 type options struct {
@@ -29,7 +29,7 @@ func (c *controller) defineFlags(flags *flag.FlagSet) *options {
 	flags.BoolVar(&c.serveUnclassed, "unclassed", false, "also manage Services without a loadBalancerClass")
 	flags.BoolVar(&c.ignoreExcludeLabel, "ignore-exclude-lb", false,
 		"also use nodes with the label node.kubernetes.io/exclude-from-external-load-balancers")
-	flags.StringVar(&c.part, "part", defaultPart, "the part of the cluster configuration to write")
+	flags.StringVar(&c.part, "part", service.DefaultPart, "the part of the cluster configuration to write")
 	flags.StringVar(&c.defaultInterface, "interface", "",
 		"the network interface for VIPs from --pool (default: the one whose subnet contains the VIP)")
 	flags.DurationVar(&c.preemptDelay, "preempt", 0,

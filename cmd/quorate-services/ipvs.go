@@ -3,6 +3,7 @@ package main
 import (
 	"net/netip"
 
+	"github.com/quorate/quorate/cmd/quorate-services/internal/service"
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
@@ -23,7 +24,7 @@ func ipvsAddrs() map[netip.Addr]bool {
 // member's ipvsInterface. The problem replaces any other, because it makes nodes refuse the VIP.
 func (pl *plan) reportIPVS(member string, addrs map[netip.Addr]bool) {
 	for _, c := range pl.claims {
-		for _, a := range publishedAddrs(c.svc) {
+		for _, a := range service.PublishedAddrs(c.svc) {
 			if !addrs[a] {
 				continue
 			}

@@ -24,6 +24,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/cache"
 
+	"github.com/quorate/quorate/cmd/quorate-services/internal/service"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
@@ -134,7 +135,7 @@ func (k *kubeAPI) patchStatuses(ctx context.Context, all []statusUpdate) (confli
 				return nil
 			}
 			if err != nil {
-				return fmt.Errorf("update the status of Service %s: %w", serviceKey(w.current), err)
+				return fmt.Errorf("update the status of Service %s: %w", service.Key(w.current), err)
 			}
 			if w.event.reason != "" {
 				k.recordEvent(ctx, objectRef("v1", "Service", w.current), w.event)

@@ -79,7 +79,7 @@ func TestMetalLB(t *testing.T) {
 		{"address of a restricted pool", "default", "", "metallb.io/loadBalancerIPs=10.1.0.1", "AddressRefused"},
 		{"address in avoidBuggyIPs", "default", "", "metallb.io/loadBalancerIPs=10.0.0.0", "AddressRefused"},
 	} {
-		s := service("web", 1, "", "", 80)
+		s := newService("web", 1, "", "", 80)
 		s.Namespace = tt.namespace
 		s.Labels = map[string]string{"app": tt.app}
 		key, value, _ := strings.Cut(tt.annotation, "=")
@@ -136,10 +136,10 @@ func TestSharing(t *testing.T) {
 		{"other", "k", "k", true, true},
 		{"other", "k", "l", true, false},
 	} {
-		first := service("first", 2, "", "10.0.0.9", 80)
-		second := service("second", 1, "", "", 81)
+		first := newService("first", 2, "", "10.0.0.9", 80)
+		second := newService("second", 1, "", "", 81)
 		if tt.requestsAddr {
-			second = service("second", 1, "", "10.0.0.9", 81)
+			second = newService("second", 1, "", "10.0.0.9", 81)
 		}
 		second.Namespace = tt.namespace
 		first.Annotations["quorate/share"] = tt.firstKey
@@ -163,7 +163,7 @@ func TestRecordRefusals(t *testing.T) {
 	c := &controller{planInput: planInput{refusals: map[any]refusal{}}}
 	var all []*corev1.Service
 	for i, name := range []string{"good", "lonely", "bad", "own"} {
-		all = append(all, service(name, -i, "", fmt.Sprint("10.0.0.", i+1), 80))
+		all = append(all, newService(name, -i, "", fmt.Sprint("10.0.0.", i+1), 80))
 	}
 	// Another controller assigned this address and left it on a host.
 	all[3].Status.LoadBalancer.Ingress = []corev1.LoadBalancerIngress{{IP: "10.0.0.4"}}
@@ -215,7 +215,7 @@ func TestRecordRefusals(t *testing.T) {
 				cl.svc.Name, cl.reason, cl.message)
 		}
 	}
-	all = append(all, service("fits", -8, "", "", 80), service("too-many", -9, "", "", 80))
+	all = append(all, newService("fits", -8, "", "", 80), newService("too-many", -9, "", "", 80))
 	maxVIPs = 4
 	pl = plan()
 	if len(pl.desiredGroups()) != 3 || !strings.Contains(pl.claims[len(all)-1].message, "at most") {

@@ -3,6 +3,8 @@ package main
 import (
 	"fmt"
 	"testing"
+
+	"github.com/quorate/quorate/cmd/quorate-services/internal/service"
 )
 
 func TestL2StatusListsInterfaces(t *testing.T) {
@@ -16,7 +18,7 @@ func TestL2StatusListsInterfaces(t *testing.T) {
 	} {
 		f.putAdvertisement(tt.spec)
 		f.settle()
-		cl := &claim{svc: web, groupPrefix: groupNamePrefix(web), addrs: publishedAddrs(web), owner: "n1"}
+		cl := &claim{svc: web, groupPrefix: groupNamePrefix(web), addrs: service.PublishedAddrs(web), owner: "n1"}
 		name, status := cl.l2Status(f.state.Interfaces)
 		if got := fmt.Sprint(status["interfaces"]); got != tt.want {
 			t.Errorf("status.interfaces with the advertisement {%s} = %s, want %s", tt.spec, got, tt.want)

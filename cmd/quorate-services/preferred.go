@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quorate/quorate/cmd/quorate-services/internal/service"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
@@ -73,7 +74,7 @@ func (pl *plan) preferredMember(g *group) string {
 	for _, c := range claims {
 		reason := obstacle
 		if preference(c) != preference(oldest) {
-			reason = "Service " + serviceKey(oldest.svc) + " shares the VIP and prefers another node"
+			reason = "Service " + service.Key(oldest.svc) + " shares the VIP and prefers another node"
 		}
 		if reason != "" {
 			c.setWarning("PreferredNodeUnavailable",
@@ -95,7 +96,7 @@ func (pl *plan) preferredMember(g *group) string {
 // the member. While the health check fails everywhere, as when kube-proxy restarts next to the only
 // pod, or while it has an outdated result, that priority would draw the VIP away from a working pod.
 func (pl *plan) endpointsAllowPreference(g *group, member string) bool {
-	endpoints, local := pl.endpoints[serviceKey(g.services[0])]
+	endpoints, local := pl.endpoints[service.Key(g.services[0])]
 	switch {
 	case !local:
 		return true

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate/quorate/cmd/quorate-services/internal/service"
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
@@ -39,7 +40,7 @@ func TestSinglePodIsCheckedQuickly(t *testing.T) {
 func TestIPVSModeIsReported(t *testing.T) {
 	f := newFixture(t)
 	web := f.addService("web", 80)
-	f.listIPVSAddrs = func() map[netip.Addr]bool { return slicesx.Set(publishedAddrs(web)) }
+	f.listIPVSAddrs = func() map[netip.Addr]bool { return slicesx.Set(service.PublishedAddrs(web)) }
 	f.expect(web, "[10.0.0.208] n1 False UnsupportedProxyMode")
 	f.listIPVSAddrs = func() map[netip.Addr]bool { return nil }
 	f.expect(web, "[10.0.0.208] n1 True Answered")

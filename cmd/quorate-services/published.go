@@ -8,6 +8,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/quorate/quorate/cmd/quorate-services/internal/service"
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
@@ -20,7 +21,7 @@ import (
 // There are two exceptions. If two Services publish an address that they cannot share, one loses
 // it. And the address of a node, as k3s's ServiceLB publishes it, was never the Service's own.
 func (pl *plan) assignPublished(c *claim, v4 bool) {
-	for _, a := range publishedAddrs(c.svc) {
+	for _, a := range service.PublishedAddrs(c.svc) {
 		belongsToNode := pl.isNodeAddr[a] && !pl.isConfigured(a)
 		if a.Is4() == v4 && !belongsToNode && pl.checkSharing(c, a) == "" {
 			pl.assign(c, a)
@@ -62,7 +63,7 @@ func (pl *plan) assignRecorded(c *claim, v4 bool) {
 			pl.assign(c, a)
 			continue
 		}
-		if key := sharingKey(c.svc); key != "" && key == sharingKey(pl.claimsByAddr[a][0].svc) {
+		if key := service.SharingKey(c.svc); key != "" && key == service.SharingKey(pl.claimsByAddr[a][0].svc) {
 			conflict = fmt.Sprintf("VIP %s %s", a, reason)
 		}
 	}
@@ -81,7 +82,7 @@ func (pl *plan) wantsMove(s *corev1.Service, from, to netip.Addr) bool {
 	if want := requestedAddr(s, to.Is4()); want.IsValid() {
 		return want == to
 	}
-	return requestedPool(s) != "" && pl.pools.findContaining(s, from) == nil
+	return service.RequestedPool(s) != "" && pl.pools.findContaining(s, from) == nil
 }
 
 // assignExchanged grants the requests of Services that exchange their VIPs, and would otherwise
@@ -115,7 +116,7 @@ func (pl *plan) assignExchanged(c *claim, v4 bool) {
 // already, so that only other Services can keep it from moving there.
 func (pl *plan) canExchange(c *claim, v4 bool) bool {
 	want := requestedAddr(c.svc, v4)
-	hasPublished := firstOfFamily(publishedAddrs(c.svc), v4).IsValid()
+	hasPublished := firstOfFamily(service.PublishedAddrs(c.svc), v4).IsValid()
 	return hasPublished && want != c.assignedAddr(v4) && pl.groupsByAddr[want].up && pl.checkRequest(c.svc, want) == ""
 }
 
@@ -128,7 +129,7 @@ func (pl *plan) isHandingOver(c *claim, a netip.Addr) bool {
 // it is up, and until then the address that it replaces stays.
 func (c *claim) addrsToPublish(isUp func(netip.Addr) bool) []netip.Addr {
 	return slicesx.Filter(slicesx.Map(c.addrs, func(a netip.Addr) netip.Addr {
-		if isUp(a) || slices.Contains(publishedAddrs(c.svc), a) {
+		if isUp(a) || slices.Contains(service.PublishedAddrs(c.svc), a) {
 			return a
 		}
 		return firstOfFamily(c.leaving, a.Is4())

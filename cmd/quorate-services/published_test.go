@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/quorate/quorate/cmd/quorate-services/internal/service"
 )
 
 func setPublished(s *corev1.Service, addr string) {
@@ -23,7 +25,7 @@ func TestPublishedAddressInvariant(t *testing.T) {
 		addr := func(i int) string { return fmt.Sprint("10.0.0.", 1+i) }
 		in := planInput{members: nodes, maxVIPs: 99}
 		for i, n := range r.Perm(8)[:4] {
-			in.services = append(in.services, service(fmt.Sprint("old", i), r.IntN(9), addr(n), "", 80))
+			in.services = append(in.services, newService(fmt.Sprint("old", i), r.IntN(9), addr(n), "", 80))
 		}
 		for step := range 60 {
 			s := in.services[r.IntN(len(in.services))]
@@ -35,7 +37,7 @@ func TestPublishedAddressInvariant(t *testing.T) {
 			case 3:
 				in.groups = nil // quorate is installed again
 			case 4:
-				in.services = append(in.services, service(fmt.Sprint("new", step), r.IntN(9), "", "", 80))
+				in.services = append(in.services, newService(fmt.Sprint("new", step), r.IntN(9), "", "", 80))
 			case 5, 6:
 				s.Annotations["quorate/address"] = addr(r.IntN(8))
 			case 7:
@@ -69,7 +71,7 @@ func checkInvariant(pl *plan, isUp func(netip.Addr) bool) error {
 	users := map[netip.Addr]string{}
 	for _, c := range pl.claims {
 		name := c.svc.Name
-		before := firstOfFamily(publishedAddrs(c.svc), true)
+		before := firstOfFamily(service.PublishedAddrs(c.svc), true)
 		after := firstOfFamily(c.addrsToPublish(isUp), true)
 		granted := after == requestedAddr(c.svc, true) && isUp(after)
 		if before.IsValid() && after != before && !granted {
@@ -83,7 +85,7 @@ func checkInvariant(pl *plan, isUp func(netip.Addr) bool) error {
 		}
 		users[after] = name
 		for _, o := range pl.services {
-			if !before.IsValid() && slices.Contains(publishedAddrs(o), after) {
+			if !before.IsValid() && slices.Contains(service.PublishedAddrs(o), after) {
 				return fmt.Errorf("%s gets %s, want it reserved while %s publishes it", name, after, o.Name)
 			}
 		}

@@ -15,6 +15,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/quorate/quorate/cmd/quorate-services/internal/service"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/slicesx"
@@ -102,7 +103,7 @@ func (p *statusPass) addClaim(ctx context.Context, cl *claim) {
 			allUp = false
 		}
 		// Publish both IP families at once, unless one of them takes too long.
-		if !overdue && !v.Open && !slices.Contains(publishedAddrs(cl.svc), a) {
+		if !overdue && !v.Open && !slices.Contains(service.PublishedAddrs(cl.svc), a) {
 			publish = false
 		}
 	}
@@ -111,7 +112,7 @@ func (p *statusPass) addClaim(ctx context.Context, cl *claim) {
 		isOpen := func(a netip.Addr) bool { return p.groupsByAddr[a].Open }
 		next.Status.LoadBalancer.Ingress = toIngress(cl.addrsToPublish(isOpen))
 	}
-	published := publishedAddrs(next)
+	published := service.PublishedAddrs(next)
 	p.up[namespacedName(cl.svc)] = len(published) > 0 && cl.reason != reasonHostPortConflict &&
 		!slices.ContainsFunc(published, func(a netip.Addr) bool { return !p.isUp(cl, a) })
 
@@ -162,7 +163,7 @@ func (pl *plan) forwardingProblem(s *corev1.Service, node string) (reason, text 
 	if text := pl.cannotForward[node]; text != "" {
 		return "NodeCannotForward", text + ", and no other node is eligible"
 	}
-	if endpoints, local := pl.endpoints[serviceKey(s)]; local && !endpoints.serving[node] {
+	if endpoints, local := pl.endpoints[service.Key(s)]; local && !endpoints.serving[node] {
 		return "NoLocalEndpoint", "has no ready endpoint of this Service. " +
 			"With externalTrafficPolicy Local, a pod must be ready on a node that may hold the VIP"
 	}
@@ -197,7 +198,7 @@ func (p *statusPass) reportDown(ctx context.Context, cl *claim, a netip.Addr) {
 		return
 	}
 	reason, refused := p.explainDown(ctx, a, v)
-	if refused && !slices.Contains(publishedAddrs(cl.svc), a) {
+	if refused && !slices.Contains(service.PublishedAddrs(cl.svc), a) {
 		p.refusals[a] = refusal{reason, time.Now().Add(retryInterval)}
 		if v.Conflict == nil && allKernelsRefuse(p.candidates(ctx, v.Name)) {
 			// The next address of the pool would fare no better, as on nodes with IPv6 disabled.
@@ -221,7 +222,7 @@ func (c *controller) reportOutage(ctx context.Context, st nodestatus.Status, rea
 	up := map[types.NamespacedName]bool{}
 	var updates []statusUpdate
 	for _, s := range slicesx.Filter(listCached[corev1.Service](c.allServices), c.managesService) {
-		published := publishedAddrs(s)
+		published := service.PublishedAddrs(s)
 		up[namespacedName(s)] = len(published) > 0 &&
 			!slices.ContainsFunc(published, func(a netip.Addr) bool { return !groups[a].Open })
 		if up[namespacedName(s)] {

@@ -3,6 +3,11 @@ package arch
 // internalPackages lists the packages of layerInternal, sorted by path.
 var internalPackages = []packageSpec{
 	{
+		path:    "cmd/quorate-services/internal/service",
+		layer:   layerInternal,
+		purpose: "the addresses that a Kubernetes Service has and requests",
+	},
+	{
 		path:  "internal/admin",
 		layer: layerInternal,
 		peerImports: []string{"internal/agent", "internal/agent/core", "internal/api", "internal/config",
