@@ -2,11 +2,7 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
-	"net"
-	"os"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -14,11 +10,10 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/quorate/quorate/cmd/quorate-services/internal/bootstrap"
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/nodestatus"
 )
-
-const maxPeers = 7 // the most peers that can form a cluster
 
 // findDepartedMembers returns the node addresses of the members that have not left the DaemonSet,
 // and the departed members: those that are both unreachable and unknown to Kubernetes. It reports
@@ -58,7 +53,7 @@ func (c *controller) syncMembers(ctx context.Context, st nodestatus.Status) erro
 	gone = slices.DeleteFunc(gone, func(m nodestatus.MemberStatus) bool { return c.refusals[m.Instance].reason != "" })
 	if text := strings.Join(addrs, ","); text != c.publishedPeers {
 		if err := c.applyObject(ctx, corev1.SchemeGroupVersion.WithResource("configmaps"), "ConfigMap",
-			membersConfigMap, jsonObject{}, "data", jsonObject{"peers": text}); err != nil {
+			bootstrap.MembersConfigMap, jsonObject{}, "data", jsonObject{"peers": text}); err != nil {
 			return err
 		}
 		c.publishedPeers = text
@@ -85,38 +80,4 @@ func (c *controller) syncMembers(ctx context.Context, st nodestatus.Status) erro
 		c.refusals[m.Instance] = refusal{"removal was attempted", time.Now().Add(retryInterval)}
 	}
 	return nil
-}
-
-// peersPattern matches the peers list of a configuration file, written on one line or on several.
-// hostPortPattern matches one address in that list.
-var (
-	peersPattern    = regexp.MustCompile(`(?m)^peers:.*(?:\n(?:[ \t\]]|- ).*)*`)
-	hostPortPattern = regexp.MustCompile(`(?:\[[\da-fA-F:.]+\]|[\w.-]+):\d+`)
-)
-
-// writeDaemonConfig writes the configuration file for this host's daemon to outFile. It copies the
-// cluster's shared templateFile and, if membersFile exists, replaces the peers with this host and
-// the current members. A new host can therefore find the cluster even after all of the original
-// nodes are gone.
-func writeDaemonConfig(templateFile, membersFile, outFile string) error {
-	text, err := os.ReadFile(templateFile)
-	if err != nil {
-		return err
-	}
-	peers := hostPortPattern.FindAllString(string(peersPattern.Find(text)), -1)
-	if peers == nil {
-		return fmt.Errorf("%s must have a line such as peers: [10.0.0.21:7960, 10.0.0.22:7960, 10.0.0.23:7960]",
-			templateFile)
-	}
-	_, port, _ := net.SplitHostPort(peers[0])
-	self := net.JoinHostPort(os.Getenv("HOST_IP"), port)
-	if text, err := os.ReadFile(membersFile); err == nil {
-		others := slices.DeleteFunc(strings.Split(string(text), ","), func(p string) bool { return p == self })
-		peers = append([]string{self}, others[:min(len(others), maxPeers-1)]...)
-	} else if !slices.Contains(peers, self) {
-		return fmt.Errorf("%s is not one of the nodes that form the cluster (%s): it joins when they have",
-			self, strings.Join(peers, ", "))
-	}
-	peersLine := `peers: ["` + strings.Join(peers, `", "`) + `"]`
-	return os.WriteFile(outFile, peersPattern.ReplaceAll(text, []byte(peersLine)), 0o600)
 }

@@ -16,6 +16,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 
+	"github.com/quorate/quorate/cmd/quorate-services/internal/bootstrap"
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/util/loglimit"
@@ -23,9 +24,6 @@ import (
 )
 
 const (
-	// hostIPFile, beside the daemon's configuration file and socket, holds the address that the
-	// init container used. HOST_IP may differ, because a restarted container gets the current one.
-	hostIPFile     = "host-ip"
 	ownPodInterval = 2 * time.Second
 	// leasePart is an empty part of the cluster configuration. See ownPod.allowLease.
 	leasePart = "kubernetes-lease"
@@ -48,7 +46,7 @@ type ownPod struct {
 
 // newOwnPod returns nil if this program does not run in a pod of the DaemonSet.
 func (c *controller) newOwnPod(cfg *rest.Config, socket string) (*ownPod, error) {
-	text, _ := os.ReadFile(filepath.Join(filepath.Dir(socket), hostIPFile))
+	text, _ := os.ReadFile(filepath.Join(filepath.Dir(socket), bootstrap.HostIPFile))
 	address, _ := netip.ParseAddr(string(text))
 	p := &ownPod{
 		name:      os.Getenv("POD_NAME"),
@@ -61,8 +59,8 @@ func (c *controller) newOwnPod(cfg *rest.Config, socket string) (*ownPod, error)
 	if p.name == "" || p.node == "" || !address.IsValid() {
 		return nil, nil
 	}
-	text, _ = os.ReadFile(filepath.Join(filepath.Dir(socket), configField))
-	p.secondNetwork = secondNetworkOf(text)
+	text, _ = os.ReadFile(filepath.Join(filepath.Dir(socket), bootstrap.ConfigFile))
+	p.secondNetwork = bootstrap.SecondNetwork(text)
 	// The controller's HTTP/2 connection hangs once its source address is gone. With HTTP/1.1 this
 	// client has its own connection, and replaces it after a timeout.
 	cfg = rest.CopyConfig(cfg)

@@ -3,6 +3,12 @@ package arch
 // internalPackages lists the packages of layerInternal, sorted by path.
 var internalPackages = []packageSpec{
 	{
+		path:        "cmd/quorate-services/internal/bootstrap",
+		layer:       layerInternal,
+		peerImports: []string{"cmd/quorate-services/internal/service", "internal/config"},
+		purpose:     "the cluster key, the first members and the configuration file of each pod",
+	},
+	{
 		path:    "cmd/quorate-services/internal/service",
 		layer:   layerInternal,
 		purpose: "the addresses that a Kubernetes Service has and requests",

@@ -1,4 +1,4 @@
-package main
+package bootstrap
 
 import (
 	"encoding/json"
@@ -8,10 +8,11 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
+const maxPeers = 7 // the most peers that can form a cluster
+
 const (
-	keySecretName    = "quorate-key"
-	keySecretField   = "cluster.key"
-	membersConfigMap = "quorate-members"
+	keySecretName  = "quorate-key"
+	keySecretField = "cluster.key"
 	// foundersAnnotation holds the founderRecord. It is on the Secret with the cluster key, so that
 	// the two are created, kept and deleted together.
 	foundersAnnotation = "quorate/first-members"
@@ -151,7 +152,7 @@ func (r founderRecord) plan(self founder, configured, members []string) (startPl
 	if len(peers) == 1 {
 		return startPlan{}, fmt.Errorf("this node may only join, but neither the ConfigMap %s nor the annotation %s "+
 			"on Secret %s names another node; see docs/kubernetes/install.md",
-			membersConfigMap, foundersAnnotation, keySecretName)
+			MembersConfigMap, foundersAnnotation, keySecretName)
 	}
 	return startPlan{peers: peers}, nil
 }

@@ -1,4 +1,4 @@
-package main
+package bootstrap
 
 import (
 	"crypto/sha256"

@@ -1,4 +1,4 @@
-package main
+package bootstrap
 
 import (
 	"context"
@@ -86,7 +86,7 @@ func (f *fakeMembers) Get(_ context.Context, name string, _ metav1.GetOptions) (
 
 // An installation is a fake API server and the disks of the nodes 10.0.0.N.
 type installation struct {
-	bootstrapAPI
+	kubeAPI
 	t       *testing.T
 	dir     string
 	key     fakeSecrets
@@ -96,7 +96,7 @@ type installation struct {
 func withInstallation(t *testing.T, template string, f func(t *testing.T, in *installation)) {
 	synctest.Test(t, func(t *testing.T) {
 		in := &installation{t: t, dir: t.TempDir()}
-		in.bootstrapAPI = bootstrapAPI{&in.key, &in.members}
+		in.kubeAPI = kubeAPI{&in.key, &in.members}
 		must.Do(t, os.WriteFile(in.dir+"/template", []byte(template), 0o600))
 		f(t, in)
 	})
@@ -125,14 +125,14 @@ func (in *installation) start(nodes ...int) (peers map[int][]string, founders []
 	errs := make([]error, len(nodes))
 	for i, n := range nodes {
 		b := nodeBootstrap{
-			bootstrapAPI: in.bootstrapAPI,
-			hostIP:       netip.AddrFrom4([4]byte{10, 0, 0, byte(n)}),
-			nodeName:     fmt.Sprint("n", n),
-			port:         "7960",
-			dataDir:      in.dataDir(n),
-			template:     in.dir + "/template",
-			membersFile:  in.dir + "/members",
-			output:       in.dataDir(n) + ".yaml",
+			kubeAPI:     in.kubeAPI,
+			hostIP:      netip.AddrFrom4([4]byte{10, 0, 0, byte(n)}),
+			nodeName:    fmt.Sprint("n", n),
+			port:        "7960",
+			dataDir:     in.dataDir(n),
+			template:    in.dir + "/template",
+			membersFile: in.dir + "/members",
+			output:      in.dataDir(n) + ".yaml",
 		}
 		wg.Go(func() { errs[i] = b.run(ctx) })
 	}

@@ -1,4 +1,4 @@
-package main
+package bootstrap
 
 import (
 	"bytes"
@@ -16,6 +16,13 @@ import (
 
 // validTemplateFile, in the data directory, is a copy of the last template that was valid.
 const validTemplateFile = "last-valid-template.yaml"
+
+// peersPattern matches the peers list of a configuration file, written on one line or on several.
+// hostPortPattern matches one address in that list.
+var (
+	peersPattern    = regexp.MustCompile(`(?m)^peers:.*(?:\n(?:[ \t\]]|- ).*)*`)
+	hostPortPattern = regexp.MustCompile(`(?:\[[\da-fA-F:.]+\]|[\w.-]+):\d+`)
+)
 
 var (
 	autoRejoinPattern = regexp.MustCompile(`(?m)^auto_rejoin:.*`)
@@ -44,15 +51,15 @@ func renderNodeConfig(template []byte, name string, peers []string) []byte {
 // parseNodeConfig parses a node's configuration file without regard to the host that runs it.
 func parseNodeConfig(text []byte) (*config.Config, error) {
 	anyHost := config.Host{Name: func() (string, error) { return "node", nil }}
-	cfg, err := anyHost.Parse(configField, text)
+	cfg, err := anyHost.Parse(ConfigFile, text)
 	if err != nil {
 		return nil, err
 	}
 	return cfg, config.CheckBootstrap(cfg) // the peers in a template are the nodes that form the cluster
 }
 
-// secondNetworkOf returns the second_network of a template or of a node's file, if that is valid.
-func secondNetworkOf(text []byte) netip.Prefix {
+// SecondNetwork returns the second_network of a template or of a node's file, if that is valid.
+func SecondNetwork(text []byte) netip.Prefix {
 	cfg, err := parseTemplate(text)
 	if err != nil {
 		return netip.Prefix{}
@@ -64,7 +71,7 @@ func secondNetworkOf(text []byte) netip.Prefix {
 // the kubelet may report the address on the second one.
 func (b nodeBootstrap) nodeAddress(template []byte) netip.Addr {
 	previous, _ := config.PreviousAddresses(b.dataDir)
-	if previous.IsValid() && secondNetworkOf(template).Contains(b.hostIP) {
+	if previous.IsValid() && SecondNetwork(template).Contains(b.hostIP) {
 		return previous.Addr()
 	}
 	return b.hostIP

@@ -1,4 +1,7 @@
-package main
+// Package bootstrap implements the steps that precede the daemons of a DaemonSet. It validates the
+// shared configuration, creates the cluster key, decides which nodes may form the cluster, and
+// writes each node's configuration file.
+package bootstrap
 
 import (
 	"context"
@@ -28,20 +31,22 @@ import (
 )
 
 const (
-	bootstrapRetryInterval  = time.Second
-	bootstrapRequestTimeout = 5 * time.Second
+	// MembersConfigMap is the ConfigMap in which the controller publishes the node addresses.
+	MembersConfigMap = "quorate-members"
+	// ConfigFile names both the daemon's configuration file and the ConfigMap key of its template.
+	ConfigFile = "quorate.yaml"
+	// HostIPFile, beside the daemon's configuration file and socket, holds the address that the
+	// init container used. HOST_IP may differ, because a restarted container gets the current one.
+	HostIPFile = "host-ip"
 )
 
-// subcommands run before the daemon starts or stops.
-var subcommands = map[string]func(context.Context, []string) error{
-	"create-key": runCreateKey,
-	"bootstrap":  runBootstrap,
-	"validate":   runValidate,
-	"pre-stop":   runPreStop,
-}
+const (
+	retryInterval  = time.Second
+	requestTimeout = 5 * time.Second
+)
 
-// A bootstrapAPI is the part of the Kubernetes API that the setup commands use.
-type bootstrapAPI struct {
+// A kubeAPI is the part of the Kubernetes API that the setup commands use.
+type kubeAPI struct {
 	secrets interface {
 		Get(context.Context, string, metav1.GetOptions) (*corev1.Secret, error)
 		Create(context.Context, *corev1.Secret, metav1.CreateOptions) (*corev1.Secret, error)
@@ -52,23 +57,23 @@ type bootstrapAPI struct {
 	}
 }
 
-func newBootstrapAPI(namespace string) (bootstrapAPI, error) {
+func newKubeAPI(namespace string) (kubeAPI, error) {
 	cfg, err := rest.InClusterConfig()
 	if err != nil {
-		return bootstrapAPI{}, err
+		return kubeAPI{}, err
 	}
-	cfg.Timeout = bootstrapRequestTimeout
+	cfg.Timeout = requestTimeout
 	client, err := typedcorev1.NewForConfig(cfg)
 	if err != nil {
-		return bootstrapAPI{}, err
+		return kubeAPI{}, err
 	}
-	return bootstrapAPI{client.Secrets(namespace), client.ConfigMaps(namespace)}, nil
+	return kubeAPI{client.Secrets(namespace), client.ConfigMaps(namespace)}, nil
 }
 
 // publishedMembers returns the node addresses that the controller has published, and reports
 // whether it has ever done so, which proves that the cluster has formed.
-func (a bootstrapAPI) publishedMembers(ctx context.Context) (members []string, formed bool, err error) {
-	cm, err := a.configMaps.Get(ctx, membersConfigMap, metav1.GetOptions{})
+func (a kubeAPI) publishedMembers(ctx context.Context) (members []string, formed bool, err error) {
+	cm, err := a.configMaps.Get(ctx, MembersConfigMap, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
 		return nil, false, nil
 	} else if err != nil {
@@ -77,8 +82,8 @@ func (a bootstrapAPI) publishedMembers(ctx context.Context) (members []string, f
 	return hostPortPattern.FindAllString(cm.Data["peers"], -1), true, nil
 }
 
-// runCreateKey implements `quorate-services create-key`, which the Helm chart runs as a Job.
-func runCreateKey(ctx context.Context, args []string) error {
+// RunCreateKey implements `quorate-services create-key`, which the Helm chart runs as a Job.
+func RunCreateKey(ctx context.Context, args []string) error {
 	flags := flag.NewFlagSet("create-key", flag.ExitOnError)
 	namespace := flags.String("namespace", "quorate", "namespace of the Secret")
 	size := flags.Int("first-members", 3, "number of nodes that form the cluster")
@@ -86,7 +91,7 @@ func runCreateKey(ctx context.Context, args []string) error {
 	if flags.NArg() > 0 {
 		return fmt.Errorf("create-key takes only flags, got %q", flags.Args())
 	}
-	a, err := newBootstrapAPI(*namespace)
+	a, err := newKubeAPI(*namespace)
 	if err != nil {
 		return err
 	}
@@ -95,7 +100,7 @@ func runCreateKey(ctx context.Context, args []string) error {
 
 // createKey creates the cluster key and an empty founder record in one request. It never changes an
 // existing key, which may belong to a running cluster.
-func (a bootstrapAPI) createKey(ctx context.Context, size int) error {
+func (a kubeAPI) createKey(ctx context.Context, size int) error {
 	if err := checkFounderCount(size); err != nil {
 		return err
 	}
@@ -114,7 +119,7 @@ func (a bootstrapAPI) createKey(ctx context.Context, size int) error {
 	if formed {
 		return fmt.Errorf("the Secret %s is missing, but the ConfigMap %s shows that a cluster exists. "+
 			"Restore the Secret; to start over, see \"Uninstall\" in docs/kubernetes/install.md",
-			keySecretName, membersConfigMap)
+			keySecretName, MembersConfigMap)
 	}
 	secret := &corev1.Secret{
 		ObjectMeta: metav1.ObjectMeta{
@@ -132,7 +137,7 @@ func (a bootstrapAPI) createKey(ctx context.Context, size int) error {
 
 // A nodeBootstrap prepares one node for its daemon.
 type nodeBootstrap struct {
-	bootstrapAPI
+	kubeAPI
 	nodeName    string // empty if the manifests do not pass it
 	hostIP      netip.Addr
 	port        string // used if the template lists no peers
@@ -142,8 +147,8 @@ type nodeBootstrap struct {
 	output      string // path of this node's configuration file
 }
 
-// runBootstrap implements `quorate-services bootstrap`, the init container of the DaemonSet.
-func runBootstrap(ctx context.Context, args []string) (err error) {
+// Run implements `quorate-services bootstrap`, the init container of the DaemonSet.
+func Run(ctx context.Context, args []string) (err error) {
 	var b nodeBootstrap
 	flags := flag.NewFlagSet("bootstrap", flag.ExitOnError)
 	namespace := flags.String("namespace", "quorate", "namespace of the Secret with the cluster key")
@@ -160,7 +165,7 @@ func runBootstrap(ctx context.Context, args []string) (err error) {
 	if b.hostIP, err = netip.ParseAddr(os.Getenv("HOST_IP")); err != nil {
 		return fmt.Errorf("the environment variable HOST_IP must hold the node's address: %w", err)
 	}
-	if b.bootstrapAPI, err = newBootstrapAPI(*namespace); err != nil {
+	if b.kubeAPI, err = newKubeAPI(*namespace); err != nil {
 		return err
 	}
 	return b.run(ctx)
@@ -192,7 +197,7 @@ func (b nodeBootstrap) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	hostIPPath := filepath.Join(filepath.Dir(b.output), hostIPFile)
+	hostIPPath := filepath.Join(filepath.Dir(b.output), HostIPFile)
 	if err := os.WriteFile(hostIPPath, []byte(address.String()), 0o600); err != nil {
 		return err
 	}
@@ -220,7 +225,7 @@ func (b nodeBootstrap) markFormed(ctx context.Context) error {
 }
 
 // updateRecord changes the founder record atomically.
-func (a bootstrapAPI) updateRecord(ctx context.Context, change func(founderRecord) (founderRecord, error)) error {
+func (a kubeAPI) updateRecord(ctx context.Context, change func(founderRecord) (founderRecord, error)) error {
 	for {
 		secret, err := a.secrets.Get(ctx, keySecretName, metav1.GetOptions{})
 		if err != nil {
@@ -260,7 +265,7 @@ func (b nodeBootstrap) prepareEmptyNode(ctx context.Context, address string, con
 		if !apierrors.IsConflict(err) && logLimit.Allow(loglimit.Kind(err)) {
 			slog.Info("waiting to start the daemon", "reason", err)
 		}
-		if !syncx.Sleep(ctx, bootstrapRetryInterval) {
+		if !syncx.Sleep(ctx, retryInterval) {
 			return nil, ctx.Err()
 		}
 	}
