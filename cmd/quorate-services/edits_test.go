@@ -4,15 +4,12 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
-	"net/netip"
-	"slices"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/quorate/quorate/cmd/quorate-services/internal/service"
-	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/slicesx"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
@@ -234,22 +231,5 @@ func TestARPInterfaces(t *testing.T) {
 			t.Errorf("with advertisements on %s and %s, ARP interfaces of the VIP = %s, want %s",
 				tt.first, tt.second, got, tt.want)
 		}
-	}
-}
-
-// TestFirewallSparesOtherOwnersAddress checks that the host's ports are not blocked at an address
-// that it has for another reason, such as the control plane's VIP.
-func TestFirewallSparesOtherOwnersAddress(t *testing.T) {
-	addr := func(n int) netip.Addr { return netip.AddrFrom4([4]byte{10, 0, 0, byte(n)}) }
-	groups := []nodestatus.VIPStatus{
-		{Addresses: []string{"10.0.0.1/32"}},             // another program's
-		{Addresses: []string{"10.0.0.2/32"}, Open: true}, // served here
-		{Addresses: []string{"10.0.0.3/32"}},             // new
-		{Addresses: []string{"10.0.0.4/32"}},             // moving here
-	}
-	local := func() (map[netip.Addr]bool, error) { return slicesx.Set([]netip.Addr{addr(1), addr(2), addr(4)}), nil }
-	got := must.Get(selectProtected(groups, []netip.Addr{addr(4)}, local))(t)
-	if want := []netip.Addr{addr(2), addr(3), addr(4)}; !slices.Equal(got, want) {
-		t.Errorf("selectProtected() = %v, want %v", got, want)
 	}
 }

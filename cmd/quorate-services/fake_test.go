@@ -25,6 +25,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 	"sigs.k8s.io/yaml"
 
+	"github.com/quorate/quorate/cmd/quorate-services/internal/firewall"
 	"github.com/quorate/quorate/cmd/quorate-services/internal/service"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/api"
@@ -205,7 +206,7 @@ func (f *fixture) restart() {
 	c.daemon = f.cluster
 	c.now = func() time.Time { return f.clock }
 	c.proxyHealthURL = "http://127.0.0.1:10256/healthz"
-	c.syncFirewall = func(firewallInput) error { return nil }
+	c.syncFirewall = func(firewall.Input) error { return nil }
 	c.listIPVSAddrs = func() map[netip.Addr]bool { return nil }
 	must.Do(f.t, c.connect(&rest.Config{
 		Host:          f.url,

@@ -3,6 +3,7 @@ package main
 import (
 	"net/netip"
 
+	"github.com/quorate/quorate/cmd/quorate-services/internal/firewall"
 	"github.com/quorate/quorate/cmd/quorate-services/internal/service"
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
@@ -16,7 +17,7 @@ func ipvsAddrs() map[netip.Addr]bool {
 	if err != nil {
 		return nil
 	}
-	all, _ := interfaceAddrs(index) // the next pass tries again
+	all, _ := firewall.InterfaceAddrs(index) // the next pass tries again
 	return all
 }
 

@@ -13,6 +13,8 @@ import (
 	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/tools/cache"
+
+	"github.com/quorate/quorate/cmd/quorate-services/internal/firewall"
 )
 
 // The name of the ConfigMap that stores the savedState, and the key within it.
@@ -30,7 +32,7 @@ type savedState struct {
 	// Every instance reads the interfaces, to write its host's ARP rules.
 	Interfaces map[netip.Addr]vipInterfaces `json:"interfaces,omitempty"`
 	// Every instance reads the latest request, to close the ports of new VIPs.
-	Close closeRequest `json:"close,omitzero"`
+	Close firewall.CloseRequest `json:"close,omitzero"`
 }
 
 // loadState reads the saved state when this instance takes over as the elected writer. Without
@@ -96,7 +98,7 @@ func (c *controller) watchState(ctx context.Context) *optionalCache {
 type stateCache struct {
 	data       map[string]string
 	interfaces map[netip.Addr]vipInterfaces // nil if they are not known
-	request    closeRequest
+	request    firewall.CloseRequest
 }
 
 // refresh updates c from the informer's cache.

@@ -9,6 +9,12 @@ var internalPackages = []packageSpec{
 		purpose:     "the cluster key, the first members and the configuration file of each pod",
 	},
 	{
+		path:        "cmd/quorate-services/internal/firewall",
+		layer:       layerInternal,
+		peerImports: []string{"cmd/quorate-services/internal/service"},
+		purpose:     "nftables rules that expose only the ports of Services at their VIPs",
+	},
+	{
 		path:    "cmd/quorate-services/internal/service",
 		layer:   layerInternal,
 		purpose: "the addresses that a Kubernetes Service has and requests",

@@ -1,4 +1,9 @@
-package main
+// Package firewall ensures that a VIP on this host exposes only its Services.
+//
+// [Tables] closes all other ports, enforces source ranges and confines ARP. An [IdleGuard] refuses
+// the ports of Services without endpoints, and a [ConflictDetector] finds the ports that a hostPort
+// has taken. Each of the three may run in its own goroutine, but none is safe for concurrent use.
+package firewall
 
 import (
 	"errors"
@@ -22,8 +27,8 @@ import (
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
-// firewallTable is the name of this program's nftables tables in the inet and arp families.
-const firewallTable = "quorate-services"
+// tableName is the name of this program's nftables tables in the inet and arp families.
+const tableName = "quorate-services"
 
 var protocolNumbers = map[corev1.Protocol]byte{
 	corev1.ProtocolTCP:  unix.IPPROTO_TCP,
@@ -31,21 +36,22 @@ var protocolNumbers = map[corev1.Protocol]byte{
 	corev1.ProtocolSCTP: unix.IPPROTO_SCTP,
 }
 
-// A vipPort is a port of one IP protocol at one VIP.
-type vipPort struct {
+// A Port is a port of one IP protocol at one VIP.
+type Port struct {
 	vip      netip.Addr
 	protocol byte
 	port     uint16
 }
 
-func newVIPPort(vip netip.Addr, p corev1.ServicePort) vipPort {
-	return vipPort{vip, protocolNumbers[p.Protocol], uint16(p.Port)}
+// NewPort returns the Port at which a VIP receives the connections for a port of a Service.
+func NewPort(vip netip.Addr, p corev1.ServicePort) Port {
+	return Port{vip, protocolNumbers[p.Protocol], uint16(p.Port)}
 }
 
 // portRules is the content of the nftables table in the inet family.
 type portRules struct {
 	vips    []netip.Addr // sorted
-	open    map[vipPort]bool
+	open    map[Port]bool
 	sources sourceRules
 	// Only the host's own ports are closed, as in releases up to 9e9ceb67. A table from such a
 	// release stays that way until the Services are known, because it does not list their ports.
@@ -57,35 +63,55 @@ func (r portRules) equal(other portRules) bool {
 	return samePorts && r.hostPortsOnly == other.hostPortsOnly && reflect.DeepEqual(r.sources, other.sources)
 }
 
-// firewallInput is what an instance knows about the VIPs and their Services.
-type firewallInput struct {
-	status        nodestatus.Status
-	part          string // the part of the cluster configuration that has the Services' groups
-	request       closeRequest
-	services      []*corev1.Service
-	servicesKnown bool
-	interfaces    map[netip.Addr]vipInterfaces // if nil, the ARP rules stay as they were
+// A CloseRequest asks every instance to close the ports of VIPs that are about to be configured. An
+// instance that learned of a VIP only from its daemon would close them after the VIP is up.
+type CloseRequest struct {
+	ID   string       `json:"id"`
+	VIPs []netip.Addr `json:"vips,omitempty"`
+	// The revision of the cluster configuration to which the VIPs are being added. Any later
+	// revision supersedes the request.
+	Revision uint64 `json:"revision"`
+}
+
+// asGroup returns the VIPs of r as a group that no node serves yet.
+func (r CloseRequest) asGroup() (v nodestatus.VIPStatus) {
+	for _, a := range r.VIPs {
+		v.Addresses = append(v.Addresses, netip.PrefixFrom(a, a.BitLen()).String())
+	}
+	return v
+}
+
+// Input is what an instance knows about the VIPs and their Services.
+type Input struct {
+	Status        nodestatus.Status
+	Part          string // the part of the cluster configuration that has the Services' groups
+	Request       CloseRequest
+	Services      []*corev1.Service
+	ServicesKnown bool // Services is complete
+	// The only interfaces on which ARP is answered for each VIP; an empty list means all. If the
+	// map is nil, the ARP rules stay as they were.
+	ARPInterfaces map[netip.Addr][]string
 }
 
 // nextRules returns the rules that replace previous. Whatever is unknown stays as it was.
-func (in firewallInput) nextRules(
+func (in Input) nextRules(
 	previous portRules, listLocal func() (map[netip.Addr]bool, error),
 ) (portRules, error) {
-	own := slicesx.Filter(in.status.VIPs, func(v nodestatus.VIPStatus) bool { return v.Part == in.part })
-	if in.status.Revision <= in.request.Revision {
-		own = append(own, in.request.asGroup())
+	own := slicesx.Filter(in.Status.VIPs, func(v nodestatus.VIPStatus) bool { return v.Part == in.Part })
+	if in.Status.Revision <= in.Request.Revision {
+		own = append(own, in.Request.asGroup())
 	}
 	selected, err := selectProtected(own, previous.vips, listLocal)
 	if err != nil {
 		return portRules{}, fmt.Errorf("list the addresses of this host: %w", err)
 	}
-	if !in.status.Quorum || in.status.Revision < in.request.Revision {
+	if !in.Status.Quorum || in.Status.Revision < in.Request.Revision {
 		// The daemon may not have the current configuration yet.
 		selected = append(selected, previous.vips...)
 	}
 	vips := slicesx.Set(selected)
-	for _, v := range in.status.VIPs {
-		if v.Part == in.part {
+	for _, v := range in.Status.VIPs {
+		if v.Part == in.Part {
 			continue
 		}
 		for _, a := range v.Addrs() {
@@ -93,21 +119,21 @@ func (in firewallInput) nextRules(
 		}
 	}
 	next := portRules{vips: slices.SortedFunc(maps.Keys(vips), netip.Addr.Compare)}
-	if in.servicesKnown {
-		next.open = servicePorts(in.services, vips)
-		next.sources = newSourceRules(sourceRestrictions(in.services, vips))
+	if in.ServicesKnown {
+		next.open = servicePorts(in.Services, vips)
+		next.sources = newSourceRules(sourceRestrictions(in.Services, vips))
 		return next, nil
 	}
 	next.hostPortsOnly = previous.hostPortsOnly
 	next.sources = previous.sources
 	next.open = maps.Clone(previous.open)
-	maps.DeleteFunc(next.open, func(p vipPort, _ bool) bool { return !vips[p.vip] })
+	maps.DeleteFunc(next.open, func(p Port, _ bool) bool { return !vips[p.vip] })
 	return next, nil
 }
 
 // servicePorts returns the ports that kube-proxy forwards for the given VIPs.
-func servicePorts(services []*corev1.Service, vips map[netip.Addr]bool) map[vipPort]bool {
-	open := map[vipPort]bool{}
+func servicePorts(services []*corev1.Service, vips map[netip.Addr]bool) map[Port]bool {
+	open := map[Port]bool{}
 	for _, s := range services {
 		for p := range portsAtVIPs(s, vips) {
 			open[p] = true
@@ -118,11 +144,11 @@ func servicePorts(services []*corev1.Service, vips map[netip.Addr]bool) map[vipP
 
 // portsAtVIPs yields the ports of a Service, of any class, at each of the VIPs that it has in its
 // status or in spec.externalIPs. The second value is the name of the port.
-func portsAtVIPs(s *corev1.Service, vips map[netip.Addr]bool) iter.Seq2[vipPort, string] {
-	return func(yield func(vipPort, string) bool) {
+func portsAtVIPs(s *corev1.Service, vips map[netip.Addr]bool) iter.Seq2[Port, string] {
+	return func(yield func(Port, string) bool) {
 		for _, a := range append(service.PublishedAddrs(s), service.ExternalAddrs(s)...) {
 			for _, p := range s.Spec.Ports {
-				if vips[a] && !yield(newVIPPort(a, p), p.Name) {
+				if vips[a] && !yield(NewPort(a, p), p.Name) {
 					return
 				}
 			}
@@ -130,9 +156,9 @@ func portsAtVIPs(s *corev1.Service, vips map[netip.Addr]bool) iter.Seq2[vipPort,
 	}
 }
 
-// A firewall maintains this host's nftables rules for the Services' VIPs. The rules stay in place
+// Tables maintains this host's nftables rules for the Services' VIPs. The rules stay in place
 // when this program exits, for example during an upgrade.
-type firewall struct {
+type Tables struct {
 	portTable, arpTable *nftable.Table
 
 	// The current rules. Those for the ports are first read from the kernel, and confined is nil
@@ -143,24 +169,25 @@ type firewall struct {
 	basic     bool // the kernel accepted only the basic rules; see portRules.content
 }
 
-func newFirewall() *firewall {
-	return &firewall{
-		portTable: nftable.New(nftables.TableFamilyINet, firewallTable),
-		arpTable:  nftable.New(nftables.TableFamilyARP, firewallTable),
+// NewTables returns Tables whose first Sync starts from the rules that are in the kernel.
+func NewTables() *Tables {
+	return &Tables{
+		portTable: nftable.New(nftables.TableFamilyINet, tableName),
+		arpTable:  nftable.New(nftables.TableFamilyARP, tableName),
 	}
 }
 
-// sync closes all ports at the VIPs but those of their Services, and confines ARP for the VIPs to
+// Sync closes all ports at the VIPs but those of their Services, and confines ARP for the VIPs to
 // the interfaces that their advertisements name. It also undoes any change that another program has
 // made to the tables, as a reload of the host's firewall does.
-func (f *firewall) sync(in firewallInput) error {
+func (f *Tables) Sync(in Input) error {
 	if err := f.syncPorts(in); err != nil {
-		return fmt.Errorf("cannot filter the ports at the VIPs with nftables table inet %s: %w", firewallTable, err)
+		return fmt.Errorf("cannot filter the ports at the VIPs with nftables table inet %s: %w", tableName, err)
 	}
-	return f.syncARP(in.interfaces)
+	return f.syncARP(in.ARPInterfaces)
 }
 
-func (f *firewall) syncPorts(in firewallInput) (err error) {
+func (f *Tables) syncPorts(in Input) (err error) {
 	if !f.rulesRead {
 		if f.rules, err = readPortRules(f.portTable); err != nil {
 			return fmt.Errorf("read the table: %w", err)
@@ -189,11 +216,11 @@ func (f *firewall) syncPorts(in firewallInput) (err error) {
 	return nil
 }
 
-func (f *firewall) syncARP(interfaces map[netip.Addr]vipInterfaces) error {
+func (f *Tables) syncARP(interfaces map[netip.Addr][]string) error {
 	if interfaces != nil {
 		f.confined = map[netip.Addr][]string{}
 		for _, a := range f.rules.vips {
-			if allowed := interfaces[a].ARP; a.Is4() && len(allowed) > 0 {
+			if allowed := interfaces[a]; a.Is4() && len(allowed) > 0 {
 				f.confined[a] = allowed
 			}
 		}
@@ -203,7 +230,7 @@ func (f *firewall) syncARP(interfaces map[netip.Addr]vipInterfaces) error {
 	}
 	if err := f.arpTable.Sync(arpContent(f.confined)); err != nil {
 		return fmt.Errorf("cannot confine the VIPs to their interfaces: write nftables table arp %s: %w",
-			firewallTable, err)
+			tableName, err)
 	}
 	return nil
 }
@@ -233,10 +260,10 @@ func selectProtected(
 }
 
 // hostAddrs returns the addresses on all interfaces of this host.
-func hostAddrs() (map[netip.Addr]bool, error) { return interfaceAddrs(0) }
+func hostAddrs() (map[netip.Addr]bool, error) { return InterfaceAddrs(0) }
 
-// interfaceAddrs returns the addresses of an interface, or of all interfaces if index is 0.
-func interfaceAddrs(index int) (map[netip.Addr]bool, error) {
+// InterfaceAddrs returns the addresses of an interface, or of all interfaces if index is 0.
+func InterfaceAddrs(index int) (map[netip.Addr]bool, error) {
 	found := map[netip.Addr]bool{}
 	err := rtnetlink.With(func(c *rtnetlink.Conn) error {
 		return c.Addresses(index, func(a rtnetlink.Address) { found[a.Prefix.Addr()] = true })

@@ -1,4 +1,4 @@
-package main
+package firewall
 
 import (
 	"encoding/binary"
@@ -12,9 +12,12 @@ import (
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
+// dumpTimeout limits one listing of the tracked connections.
+const dumpTimeout = 5 * time.Second
+
 // A natFlow is the original destination of a connection, and where NAT has sent it.
 type natFlow struct {
-	port   vipPort
+	port   Port
 	target netip.AddrPort
 }
 
@@ -27,12 +30,12 @@ func listNATFlows(each func(id uint32, f natFlow)) error {
 	}
 	header := make([]byte, nl.SizeofNfgenmsg) // AF_UNSPEC selects all families
 	request := rtnetlink.DumpRequest(unix.NFNL_SUBSYS_CTNETLINK<<8|nl.IPCTNL_MSG_CT_GET, header)
-	err = c.Dump(request, time.Now().Add(waitTimeout), func(entry []byte) {
+	err = c.Dump(request, time.Now().Add(dumpTimeout), func(entry []byte) {
 		attrs := entry[min(len(entry), nl.SizeofNfgenmsg):]
 		protocol, _, dst := parseTuple(rtnetlink.NestedAttr(attrs, nl.CTA_TUPLE_ORIG))
 		_, target, _ := parseTuple(rtnetlink.NestedAttr(attrs, nl.CTA_TUPLE_REPLY))
 		if id := rtnetlink.NestedAttr(attrs, nl.CTA_ID); len(id) == 4 && target != dst {
-			each(binary.BigEndian.Uint32(id), natFlow{vipPort{dst.Addr(), protocol, dst.Port()}, target})
+			each(binary.BigEndian.Uint32(id), natFlow{Port{dst.Addr(), protocol, dst.Port()}, target})
 		}
 	})
 	return errors.Join(err, c.Close())

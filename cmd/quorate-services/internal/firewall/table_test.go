@@ -1,4 +1,4 @@
-package main
+package firewall
 
 import (
 	"context"
@@ -55,15 +55,15 @@ func (l *portLab) nft(command string) {
 	l.node.NFT(l.t, command)
 }
 
-func (l *portLab) sync(f *firewall, in firewallInput) {
+func (l *portLab) sync(f *Tables, in Input) {
 	l.t.Helper()
-	l.node.Run(l.t, func() error { return f.sync(in) })
+	l.node.Run(l.t, func() error { return f.Sync(in) })
 }
 
 // write writes the rules as another run of the program would.
 func (l *portLab) write(r portRules, basic bool) {
 	l.t.Helper()
-	l.node.Run(l.t, func() error { return newFirewall().portTable.Set(r.content(basic)) })
+	l.node.Run(l.t, func() error { return NewTables().portTable.Set(r.content(basic)) })
 }
 
 // sctpInit returns an SCTP packet with an INIT chunk (RFC 9260, section 3.3.2).
@@ -148,10 +148,10 @@ func TestPortFilter(t *testing.T) {
 			l := newPortLab(t, netip.MustParsePrefix(subnet))
 			vips := []netip.Addr{l.vip}
 			withoutAPI := servingInput(vips)
-			withoutAPI.servicesKnown = false
+			withoutAPI.ServicesKnown = false
 
 			l.write(portRules{vips: vips, hostPortsOnly: true}, false)
-			f := newFirewall()
+			f := NewTables()
 			l.sync(f, withoutAPI)
 			l.expect("upgraded without the API server", 80, true)
 			l.sync(f, servingInput(vips, 80, 30080))
@@ -159,17 +159,17 @@ func TestPortFilter(t *testing.T) {
 			l.sync(f, servingInput(vips, 80))
 			l.expectFiltered("after a port was removed")
 
-			f = newFirewall()
+			f = NewTables()
 			l.sync(f, withoutAPI)
 			l.expectFiltered("restarted without the API server")
-			l.nft("delete table inet " + firewallTable)
+			l.nft("delete table inet " + tableName)
 			l.sync(f, withoutAPI)
 			l.expectFiltered("after the table was deleted")
 			l.write(f.rules, true)
 			l.expectFiltered("with the basic rules")
 
-			l.nft("delete table inet " + firewallTable)
-			l.sync(newFirewall(), withoutAPI)
+			l.nft("delete table inet " + tableName)
+			l.sync(NewTables(), withoutAPI)
 			l.expect("rebooted without the API server", 30080, false)
 
 			removeVIP := exec.Command("ip", "address", "flush", "dev", "eth0", "to", l.vip.String())
@@ -186,7 +186,7 @@ func TestLargestPortTable(t *testing.T) {
 	for a := l.vip; len(vips) < config.MaxGroups; a = a.Next() {
 		vips = append(vips, a)
 	}
-	f := newFirewall()
+	f := NewTables()
 	l.sync(f, servingInput(vips, 81, 82, 83, 84, 85))
 	l.sync(f, servingInput(vips, 80, 81, 82, 83, 84))
 	l.expectFiltered("with the largest configuration")
@@ -201,9 +201,9 @@ func TestLargestPortTable(t *testing.T) {
 }
 
 // confinedInput is like servingInput, and confines ARP for the VIP to the named interfaces.
-func confinedInput(vip netip.Addr, port int32, names ...string) firewallInput {
+func confinedInput(vip netip.Addr, port int32, names ...string) Input {
 	in := servingInput([]netip.Addr{vip}, port)
-	in.interfaces = map[netip.Addr]vipInterfaces{vip: {ARP: names}}
+	in.ARPInterfaces = map[netip.Addr][]string{vip: names}
 	return in
 }
 
@@ -212,15 +212,15 @@ func confinedInput(vip netip.Addr, port int32, names ...string) firewallInput {
 func TestSavedRuleset(t *testing.T) {
 	l := newPortLab(t, netip.MustParsePrefix("192.0.2.0/24"))
 	l.nft("flush ruleset")
-	f := newFirewall()
-	inputs := []firewallInput{
+	f := NewTables()
+	inputs := []Input{
 		confinedInput(l.vip, 80, "eth0", "eth1", "5"),
 		confinedInput(l.vip.Next(), 81, "bond0.7"),
 		confinedInput(l.vip, 82),
 		restrictedInput(l.vip, "10.0.0.0/8"),
 		restrictedInput(l.vip, "0.0.0.0/5", "10.1.0.0/16", "11.0.0.1/32", "224.0.0.0/3"),
 		restrictedInput(netip.MustParseAddr("2001:db8::1"), "2001:db8::/32", "fd00::/8"),
-		{status: nodestatus.Status{Quorum: true}, interfaces: map[netip.Addr]vipInterfaces{}},
+		{Status: nodestatus.Status{Quorum: true}, ARPInterfaces: map[netip.Addr][]string{}},
 	}
 	var copies []string
 	for _, in := range inputs {
@@ -234,7 +234,7 @@ func TestSavedRuleset(t *testing.T) {
 		for _, saved := range copies {
 			for _, first := range []string{"", "flush ruleset\n"} {
 				l.nft(first + saved)
-				l.sync(f, firewallInput{}) // the daemon is unreachable
+				l.sync(f, Input{}) // the daemon is unreachable
 				if got := l.node.Ruleset(t); got != copies[i] {
 					t.Fatalf("ruleset after a pass:\n%s\nwant:\n%s\nThe loaded copy was:\n%s",
 						got, copies[i], first+saved)
@@ -243,7 +243,7 @@ func TestSavedRuleset(t *testing.T) {
 		}
 		before := l.node.Handles(t)
 		l.sync(f, in)
-		l.sync(newFirewall(), in)
+		l.sync(NewTables(), in)
 		if after := l.node.Handles(t); !slices.Equal(after, before) {
 			t.Errorf("handles after passes over intact tables = %q, want %q", after, before)
 		}
@@ -262,7 +262,7 @@ func TestConfineARP(t *testing.T) {
 			allowed = append(allowed, name)
 		}
 	}
-	l.sync(newFirewall(), confinedInput(l.vip, 80, allowed...))
+	l.sync(NewTables(), confinedInput(l.vip, 80, allowed...))
 	nstest.New(t).NFT(t, l.node.Ruleset(t))
 	for name, want := range links {
 		wait := nstest.QuietPeriod

@@ -1,4 +1,4 @@
-package main
+package firewall
 
 import (
 	"fmt"
@@ -16,9 +16,9 @@ import (
 )
 
 // restrictedInput is like servingInput for port 80, and limits the Service to the source ranges.
-func restrictedInput(vip netip.Addr, ranges ...string) firewallInput {
+func restrictedInput(vip netip.Addr, ranges ...string) Input {
 	in := servingInput([]netip.Addr{vip}, 80)
-	in.services[0].Spec.LoadBalancerSourceRanges = ranges
+	in.Services[0].Spec.LoadBalancerSourceRanges = ranges
 	return in
 }
 
@@ -71,7 +71,7 @@ func TestSourceRangesAreEnforced(t *testing.T) {
 			everyone, otherFamily = "::/0", "10.0.0.0/8"
 		}
 		neighbors := []string{hostRange(client.Prev()), hostRange(client.Next())}
-		f := newFirewall()
+		f := NewTables()
 		for _, tt := range []struct {
 			name   string
 			ranges []string
@@ -91,12 +91,12 @@ func TestSourceRangesAreEnforced(t *testing.T) {
 		}
 
 		in := restrictedInput(l.vip, neighbors...)
-		sharer := servingInput([]netip.Addr{l.vip}, 81).services[0]
+		sharer := servingInput([]netip.Addr{l.vip}, 81).Services[0]
 		sharer.Spec.LoadBalancerSourceRanges = []string{hostRange(client)}
-		external := servingInput(nil, 82).services[0]
+		external := servingInput(nil, 82).Services[0]
 		external.Spec.ExternalIPs = []string{l.vip.String()}
 		external.Spec.LoadBalancerSourceRanges = neighbors
-		in.services = append(in.services, sharer, external)
+		in.Services = append(in.Services, sharer, external)
 		expectShared := func(situation string) {
 			t.Helper()
 			l.expect(situation, 80, false)
@@ -106,16 +106,16 @@ func TestSourceRangesAreEnforced(t *testing.T) {
 		l.sync(f, in)
 		expectShared("shared VIP")
 
-		in.servicesKnown = false
+		in.ServicesKnown = false
 		before := l.node.Handles(t)
-		l.sync(newFirewall(), in)
+		l.sync(NewTables(), in)
 		if after := l.node.Handles(t); !slices.Equal(after, before) {
 			t.Errorf("handles after a restart without the API server = %q, want %q", after, before)
 		}
 		l.nft("flush ruleset\n" + l.node.Ruleset(t))
-		f = newFirewall()
+		f = NewTables()
 		l.sync(f, in)
-		l.nft("delete table inet " + firewallTable)
+		l.nft("delete table inet " + tableName)
 		l.sync(f, in)
 		expectShared("restored from a saved copy without the API server")
 		l.write(f.rules, true)
@@ -135,11 +135,11 @@ func TestLargestSourceRules(t *testing.T) {
 	var services []*corev1.Service
 	for a := l.vip; len(vips) < config.MaxGroups; a = a.Next() {
 		vips = append(vips, a)
-		services = append(services, restrictedInput(a, hostRange(a)).services...)
+		services = append(services, restrictedInput(a, hostRange(a)).Services...)
 	}
 	in := servingInput(vips)
-	in.services = services
-	f := newFirewall()
+	in.Services = services
+	f := NewTables()
 	l.sync(f, in)
 	l.expect("outside the ranges", 80, false)
 	services[0].Spec.LoadBalancerSourceRanges = append(scatteredRanges(l.vip, 30000), hostRange(l.vip.Next()))
@@ -153,11 +153,11 @@ func TestTakeOverEarlierTable(t *testing.T) {
 	earlier := string(must.Get(os.ReadFile("testdata/f0b6f2b9.nft"))(t))
 	l.nft(earlier)
 	in := restrictedInput(l.vip, "10.0.0.0/8")
-	in.servicesKnown = false
-	f := newFirewall()
+	in.ServicesKnown = false
+	f := NewTables()
 	l.sync(f, in)
 	l.expectFiltered("upgraded without the API server")
-	in.servicesKnown = true
+	in.ServicesKnown = true
 	l.sync(f, in)
 	l.expect("upgraded", 80, false)
 	want := l.node.Ruleset(t)

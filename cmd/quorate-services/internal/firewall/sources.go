@@ -1,4 +1,4 @@
-package main
+package firewall
 
 import (
 	"fmt"
@@ -23,7 +23,7 @@ const sourcesChain = "sources"
 
 // A sourceRestriction limits some ports to clients in the given ranges. All are of one IP family.
 type sourceRestriction struct {
-	ports  map[vipPort]bool
+	ports  map[Port]bool
 	ranges []netip.Prefix
 }
 
@@ -55,10 +55,10 @@ func sourceRestrictions(services []*corev1.Service, vips map[netip.Addr]bool) []
 			}
 			key := fmt.Sprint(ranges)
 			if byRanges[key].ports == nil {
-				byRanges[key] = sourceRestriction{map[vipPort]bool{}, ranges}
+				byRanges[key] = sourceRestriction{map[Port]bool{}, ranges}
 			}
 			for _, p := range s.Spec.Ports {
-				byRanges[key].ports[newVIPPort(a, p)] = true
+				byRanges[key].ports[NewPort(a, p)] = true
 			}
 		}
 	}

@@ -1,4 +1,4 @@
-package main
+package firewall
 
 import (
 	"context"
@@ -10,60 +10,46 @@ import (
 	"github.com/google/nftables"
 
 	"github.com/quorate/quorate/internal/util/nftable"
-	"github.com/quorate/quorate/internal/util/syncx"
 )
 
 const (
 	// idleLease is how long a port is refused after the API server has confirmed that it is idle.
 	idleLease   = 10 * time.Second
 	idleRenewal = 4 * time.Second
-	// idleBatchDelay limits the work during a burst of changes to endpoints.
-	idleBatchDelay = 10 * time.Millisecond
 )
 
-// An idleGuard refuses connections to idle ports, which are those whose Services have no endpoint
+// An IdleGuard refuses connections to idle ports, which are those whose Services have no endpoint
 // to forward to. kube-proxy refuses them only after NAT, when a hostPort may have taken them.
 //
 // To refuse a Service that has recovered would be worse than to let the hostPort answer. A port is
 // therefore refused only while both the cache and the API server say that it is idle, and the
 // kernel opens it when the guard stops renewing the lease.
-type idleGuard struct {
-	cached func() portBackends
-	fetch  func(context.Context, portBackends) (portBackends, error)
+type IdleGuard struct {
+	cached func() Backends
+	fetch  FetchFunc
 	// write makes the ports the refused ones. Unless renew is set, it may keep their leases.
-	write func(ports map[vipPort]bool, lease time.Duration, renew bool) error
+	write func(ports map[Port]bool, lease time.Duration, renew bool) error
 
-	asked     map[vipPort]bool // the ports in the last request to the API server
+	asked     map[Port]bool // the ports in the last request to the API server
 	askedAt   time.Time
-	confirmed map[vipPort]bool
+	confirmed map[Port]bool
 	leaseEnd  time.Time
 }
 
-// guardIdlePorts runs an idleGuard until ctx is canceled. It is independent of the reconcile
-// passes, because a slow pass must not delay the first connections to a new endpoint.
-func (c *controller) guardIdlePorts(ctx context.Context) {
-	table := idleTable{nftable.New(nftables.TableFamilyINet, firewallTable)}
-	// Only the node that holds a VIP guards it, or one idle Service would make every node poll the API server.
-	localBackends := func() portBackends { return c.onThisHost(c.refreshBackends()) }
-	g := &idleGuard{cached: localBackends, fetch: c.fetchBackends, write: table.write}
-	for syncx.Sleep(ctx, idleBatchDelay) {
-		if err := g.update(ctx); ctx.Err() == nil {
-			c.logLimited("refuse connections to Services without endpoints", err)
-		}
-		select {
-		case <-ctx.Done():
-		case <-c.portWatch.changed:
-		case <-time.After(portWatchInterval):
-		}
-	}
-	c.logLimited("open the ports of Services without endpoints", table.write(nil, 0, false))
+// NewIdleGuard returns a guard for the ports that cached returns. The guard modifies that result.
+func NewIdleGuard(cached func() Backends, fetch FetchFunc) *IdleGuard {
+	table := idleTable{nftable.New(nftables.TableFamilyINet, tableName)}
+	return &IdleGuard{cached: cached, fetch: fetch, write: table.write}
 }
 
-// update opens the ports that are no longer idle, and then refuses or renews the others if due.
-func (g *idleGuard) update(ctx context.Context) error {
+// OpenAll opens the refused ports without waiting for their leases. Call it after the last Update.
+func (g *IdleGuard) OpenAll() error { return g.write(nil, 0, false) }
+
+// Update opens the ports that are no longer idle, and then refuses or renews the others if due.
+func (g *IdleGuard) Update(ctx context.Context) error {
 	idle := g.cached()
-	maps.DeleteFunc(idle, func(_ vipPort, b backend) bool { return b.serving })
-	isNotIdle := func(p vipPort, _ bool) bool { return idle[p].services == nil }
+	maps.DeleteFunc(idle, func(_ Port, b Backend) bool { return b.Serving })
+	isNotIdle := func(p Port, _ bool) bool { return idle[p].services == nil }
 	maps.DeleteFunc(g.asked, isNotIdle)
 	maps.DeleteFunc(g.confirmed, isNotIdle)
 	remaining := time.Until(g.leaseEnd)
@@ -79,9 +65,9 @@ func (g *idleGuard) update(ctx context.Context) error {
 }
 
 // renew refuses those of the idle ports that the API server confirms.
-func (g *idleGuard) renew(ctx context.Context, idle portBackends) error {
+func (g *IdleGuard) renew(ctx context.Context, idle Backends) error {
 	g.askedAt = time.Now()
-	g.asked = map[vipPort]bool{}
+	g.asked = map[Port]bool{}
 	for p := range idle {
 		g.asked[p] = true
 	}
@@ -89,9 +75,9 @@ func (g *idleGuard) renew(ctx context.Context, idle portBackends) error {
 	if err != nil {
 		return err
 	}
-	g.confirmed = map[vipPort]bool{}
+	g.confirmed = map[Port]bool{}
 	for p, b := range current {
-		if !b.serving {
+		if !b.Serving {
 			g.confirmed[p] = true
 		}
 	}
@@ -102,7 +88,7 @@ func (g *idleGuard) renew(ctx context.Context, idle portBackends) error {
 // An idleTable writes the sets of idle ports in the firewall's table.
 type idleTable struct{ *nftable.Table }
 
-func (t idleTable) write(ports map[vipPort]bool, lease time.Duration, renew bool) (err error) {
+func (t idleTable) write(ports map[Port]bool, lease time.Duration, renew bool) (err error) {
 	for _, f := range tableFamilies {
 		want := f.portKeys(ports)
 		have, readErr := t.ReadKeys(f.idleSet)

@@ -1,4 +1,4 @@
-package main
+package firewall
 
 import (
 	"encoding/binary"
@@ -27,7 +27,7 @@ const (
 // A tableFamily describes the sets and rules for IPv4 or IPv6 in the table of the inet family.
 type tableFamily struct {
 	vipSet, portSet string // later releases read the sets by these names
-	idleSet         string // the open ports whose Services have no endpoints; see idleGuard
+	idleSet         string // the open ports whose Services have no endpoints; see IdleGuard
 	nfproto         byte
 	addrType        nftables.SetDatatype
 	addrOffset      uint32 // of the destination address in the IP header
@@ -41,26 +41,26 @@ var tableFamilies = []tableFamily{
 func (f tableFamily) contains(a netip.Addr) bool { return a.BitLen() == 8*int(f.addrType.Bytes) }
 
 // key returns p as an element of a set of type address . inet_proto . inet_service.
-func (p vipPort) key() []byte {
+func (p Port) key() []byte {
 	var fields [2 * registerLen]byte
 	fields[0] = p.protocol
 	binary.BigEndian.PutUint16(fields[registerLen:], p.port)
 	return append(p.vip.AsSlice(), fields[:]...)
 }
 
-// parsePortKey is the inverse of vipPort.key.
-func parsePortKey(key []byte) (p vipPort, ok bool) {
+// parsePortKey is the inverse of Port.key.
+func parsePortKey(key []byte) (p Port, ok bool) {
 	addrLen := max(len(key)-2*registerLen, 0)
 	vip, ok := netip.AddrFromSlice(key[:addrLen])
 	if !ok {
-		return vipPort{}, false
+		return Port{}, false
 	}
-	return vipPort{vip, key[addrLen], binary.BigEndian.Uint16(key[addrLen+registerLen:])}, true
+	return Port{vip, key[addrLen], binary.BigEndian.Uint16(key[addrLen+registerLen:])}, true
 }
 
 // readPortRules returns the rules that an earlier run of this program left in the kernel.
 func readPortRules(table *nftable.Table) (r portRules, err error) {
-	r.open = map[vipPort]bool{}
+	r.open = map[Port]bool{}
 	for _, f := range tableFamilies {
 		vips, vipsErr := table.ReadKeys(f.vipSet)
 		ports, portsErr := table.ReadKeys(f.portSet)
@@ -131,7 +131,7 @@ func (f tableFamily) portType() nftables.SetDatatype {
 }
 
 // portKeys returns the keys of those ports that belong to the family.
-func (f tableFamily) portKeys(ports map[vipPort]bool) nftable.Keys {
+func (f tableFamily) portKeys(ports map[Port]bool) nftable.Keys {
 	keys := nftable.Keys{}
 	for p := range ports {
 		if f.contains(p.vip) {

@@ -16,12 +16,13 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/quorate/quorate/cmd/quorate-services/internal/firewall"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 const (
-	// An instance confirms a closeRequest by writing the request's ID to the ConfigMap with the
+	// An instance confirms a firewall.CloseRequest by writing the request's ID to the ConfigMap with the
 	// saved state. The key is this prefix and the name of the instance's member.
 	confirmationPrefix = "closed."
 
@@ -29,25 +30,7 @@ const (
 	confirmationPollInterval = 10 * time.Millisecond // of the informer's cache
 )
 
-// A closeRequest asks every instance to close the ports of VIPs that are about to be configured. An
-// instance that learned of a VIP only from its daemon would close them after the VIP is up.
-type closeRequest struct {
-	ID   string       `json:"id"`
-	VIPs []netip.Addr `json:"vips,omitempty"`
-	// The revision of the cluster configuration to which the VIPs are being added. Any later
-	// revision supersedes the request.
-	Revision uint64 `json:"revision"`
-}
-
-// asGroup returns the VIPs of r as a group that no node serves yet.
-func (r closeRequest) asGroup() (v nodestatus.VIPStatus) {
-	for _, a := range r.VIPs {
-		v.Addresses = append(v.Addresses, netip.PrefixFrom(a, a.BitLen()).String())
-	}
-	return v
-}
-
-// A lateMember is a member whose instance has not confirmed the latest closeRequest in time.
+// A lateMember is a member whose instance has not confirmed the latest firewall.CloseRequest in time.
 type lateMember struct {
 	confirmed string              // the ID that the instance had confirmed by then
 	vips      map[netip.Addr]bool // the VIPs whose ports may be open on the member
@@ -56,7 +39,19 @@ type lateMember struct {
 // confirmedBy returns the ID of the last request that a member has confirmed.
 func (c *stateCache) confirmedBy(member string) string { return c.data[confirmationPrefix+member] }
 
-// updateFirewall updates this host's firewall, confirms the latest closeRequest, and publishes the
+// arpInterfaces returns the interfaces to which ARP is confined for each VIP, or nil if unknown.
+func (c *stateCache) arpInterfaces() map[netip.Addr][]string {
+	if c.interfaces == nil {
+		return nil
+	}
+	byVIP := make(map[netip.Addr][]string, len(c.interfaces))
+	for vip, interfaces := range c.interfaces {
+		byVIP[vip] = interfaces.ARP
+	}
+	return byVIP
+}
+
+// updateFirewall updates this host's firewall, confirms the latest firewall.CloseRequest, and publishes the
 // port conflicts on this host.
 func (c *controller) updateFirewall(ctx context.Context, st nodestatus.Status) error {
 	c.watchedState.refresh(c.stateConfigMap)
@@ -69,15 +64,15 @@ func (c *controller) updateFirewall(ctx context.Context, st nodestatus.Status) e
 }
 
 // fulfillRequest updates the firewall, including the VIPs of request, and then confirms request.
-func (c *controller) fulfillRequest(ctx context.Context, st nodestatus.Status, request closeRequest) error {
+func (c *controller) fulfillRequest(ctx context.Context, st nodestatus.Status, request firewall.CloseRequest) error {
 	known := c.cachesSynced() // before listing, so that a partial list never counts as complete
-	err := c.syncFirewall(firewallInput{
-		status:        st,
-		part:          c.part,
-		request:       request,
-		services:      listCached[corev1.Service](c.allServices),
-		servicesKnown: known,
-		interfaces:    c.watchedState.interfaces,
+	err := c.syncFirewall(firewall.Input{
+		Status:        st,
+		Part:          c.part,
+		Request:       request,
+		Services:      listCached[corev1.Service](c.allServices),
+		ServicesKnown: known,
+		ARPInterfaces: c.watchedState.arpInterfaces(),
 	})
 	if err != nil {
 		return err
@@ -132,12 +127,12 @@ func (c *controller) closeNewVIPs(ctx context.Context, st nodestatus.Status, gro
 	if len(added) == 0 {
 		if last.Revision >= st.Revision {
 			// The VIPs were refused, perhaps because they belong to another program. Withdraw them.
-			c.state.Close = closeRequest{ID: last.ID, Revision: st.Revision}
+			c.state.Close = firewall.CloseRequest{ID: last.ID, Revision: st.Revision}
 		}
 		return nil
 	}
 	if last.Revision != st.Revision || !slices.Equal(last.VIPs, added) {
-		c.state.Close = closeRequest{ID: rand.Text(), VIPs: added, Revision: st.Revision}
+		c.state.Close = firewall.CloseRequest{ID: rand.Text(), VIPs: added, Revision: st.Revision}
 	}
 	if err := c.writeState(ctx); err != nil {
 		return err
