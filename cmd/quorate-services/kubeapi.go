@@ -24,6 +24,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/cache"
 
+	"github.com/quorate/quorate/cmd/quorate-services/internal/object"
 	"github.com/quorate/quorate/cmd/quorate-services/internal/service"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/slicesx"
@@ -138,7 +139,7 @@ func (k *kubeAPI) patchStatuses(ctx context.Context, all []statusUpdate) (confli
 				return fmt.Errorf("update the status of Service %s: %w", service.Key(w.current), err)
 			}
 			if w.event.reason != "" {
-				k.recordEvent(ctx, objectRef("v1", "Service", w.current), w.event)
+				k.recordEvent(ctx, object.Ref("v1", "Service", w.current), w.event)
 			}
 			return nil
 		})
@@ -149,16 +150,6 @@ func (k *kubeAPI) patchStatuses(ctx context.Context, all []statusUpdate) (confli
 
 // An event is the content of a Kubernetes event.
 type event struct{ kind, reason, note string }
-
-func objectRef(apiVersion, kind string, obj metav1.Object) corev1.ObjectReference {
-	return corev1.ObjectReference{
-		APIVersion: apiVersion,
-		Kind:       kind,
-		Namespace:  obj.GetNamespace(),
-		Name:       obj.GetName(),
-		UID:        obj.GetUID(),
-	}
-}
 
 // recordEvent creates a Kubernetes event for an object. A failure is logged and not retried.
 func (k *kubeAPI) recordEvent(ctx context.Context, ref corev1.ObjectReference, e event) {
@@ -176,8 +167,8 @@ func (k *kubeAPI) recordEvent(ctx context.Context, ref corev1.ObjectReference, e
 	events := k.kube.EventsV1().Events(cmp.Or(ref.Namespace, metav1.NamespaceDefault))
 	if _, err := events.Create(ctx, record, metav1.CreateOptions{}); err != nil {
 		// Log filters rely on both "object" and its older name, "about".
-		object := ref.Namespace + "/" + ref.Name
-		slog.Warn("cannot record event", "object", object, "about", object, "note", e.note, "error", err)
+		name := ref.Namespace + "/" + ref.Name
+		slog.Warn("cannot record event", "object", name, "about", name, "note", e.note, "error", err)
 	}
 }
 

@@ -21,6 +21,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/quorate/quorate/cmd/quorate-services/internal/object"
 	"github.com/quorate/quorate/internal/util/slicesx"
 	"github.com/quorate/quorate/internal/util/syncx"
 )
@@ -80,7 +81,7 @@ func (c *controller) refreshPools(ctx context.Context, vips []netip.Addr) error 
 		c.poolsKnown = c.poolsKnown || len(c.pools) > 0 && apierrors.IsForbidden(err)
 		return err
 	}
-	var misplaced []objectWarning
+	var misplaced []object.Warning
 	trusted := func(o unstructured.Unstructured) bool {
 		if o.GetNamespace() == c.namespace || slices.Contains(c.poolNamespaces, o.GetNamespace()) {
 			return true
@@ -104,16 +105,16 @@ func (c *controller) refreshPools(ctx context.Context, vips []netip.Addr) error 
 }
 
 // A warningLog holds the time at which each current warning was last recorded as an event.
-type warningLog map[objectWarning]time.Time
+type warningLog map[object.Warning]time.Time
 
 // record creates an event for each of the current warnings that is new or due to be repeated.
-func (l *warningLog) record(ctx context.Context, kube *kubeAPI, current []objectWarning) {
+func (l *warningLog) record(ctx context.Context, kube *kubeAPI, current []object.Warning) {
 	next := warningLog{}
 	budget := maxWritesPerPass
 	for _, w := range current {
 		next[w] = (*l)[w]
 		if time.Since(next[w]) > warningRepeatInterval && budget > 0 {
-			kube.recordEvent(ctx, w.ref, event{corev1.EventTypeWarning, w.reason, w.note})
+			kube.recordEvent(ctx, w.Ref, event{corev1.EventTypeWarning, w.Reason, w.Note})
 			next[w] = time.Now()
 			budget--
 		}
@@ -128,12 +129,12 @@ func (c *controller) warnAboutBGP(ctx context.Context) {
 		"and not over BGP"
 	var log warningLog
 	for more := true; more; more = syncx.Sleep(ctx, bgpPollInterval) {
-		var warnings []objectWarning
+		var warnings []object.Warning
 		for _, resource := range bgpResources {
 			items, _, _ := c.listObjects(ctx, resource, metav1.NamespaceAll) // an error only costs a warning
 			for _, o := range items {
-				ref := objectRef(o.GetAPIVersion(), o.GetKind(), &o)
-				warnings = append(warnings, objectWarning{ref, reasonNotApplied, note})
+				ref := object.Ref(o.GetAPIVersion(), o.GetKind(), &o)
+				warnings = append(warnings, object.Warning{Ref: ref, Reason: reasonNotApplied, Note: note})
 			}
 		}
 		log.record(ctx, &c.kubeAPI, warnings)

@@ -10,6 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/quorate/quorate/cmd/quorate-services/internal/object"
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
@@ -27,39 +28,28 @@ type retiredPool struct {
 	Advertisements []l2Advertisement `json:"advertisements,omitempty"`
 }
 
-// An objectWarning is a problem that is reported as an event on the object that has it.
-type objectWarning struct {
-	ref          corev1.ObjectReference
-	reason, note string
-}
-
 // Reasons of the events on pools and advertisements.
 const (
 	reasonNotApplied  = "NotDone"
 	reasonOutsidePool = "AddressOutsidePool"
 )
 
-func notApplied(kind string, obj metav1.Object, hasValidVersion bool, err error) objectWarning {
+func notApplied(kind string, obj metav1.Object, hasValidVersion bool, err error) object.Warning {
 	outcome := "This " + kind + " is ignored"
 	if hasValidVersion {
 		outcome = "The last valid version of this " + kind + " remains active"
 	}
-	return objectWarning{objectRef(metalLBGroupVersion.String(), kind, obj), reasonNotApplied,
-		fmt.Sprintf("%s: %v", outcome, err)}
+	return object.Warning{Ref: object.Ref(metalLBGroupVersion.String(), kind, obj), Reason: reasonNotApplied,
+		Note: fmt.Sprintf("%s: %v", outcome, err)}
 }
 
 func sameObject(a, b metav1.ObjectMeta) bool { return a.Namespace == b.Namespace && a.Name == b.Name }
-
-func olderFirst(a, b metav1.ObjectMeta) int {
-	return cmp.Or(a.CreationTimestamp.Compare(b.CreationTimestamp.Time), cmp.Compare(a.Namespace, b.Namespace),
-		cmp.Compare(a.Name, b.Name))
-}
 
 // update returns the configuration that results from the objects now in the API server, and a
 // warning for each object that is not fully applied. vips lists the VIPs in use.
 func (c poolConfig) update(
 	pools []addressPool, ads []l2Advertisement, vips []netip.Addr,
-) (next poolConfig, warnings []objectWarning) {
+) (next poolConfig, warnings []object.Warning) {
 	next.Pools, warnings = acceptPools(c.Pools, pools)
 	for _, a := range ads {
 		if err := a.applyToPools(nil, nil, nil); err != nil {
@@ -75,16 +65,16 @@ func (c poolConfig) update(
 		next.Advertisements = append(next.Advertisements, a)
 	}
 	slices.SortFunc(next.Advertisements, func(a, b l2Advertisement) int {
-		return olderFirst(a.ObjectMeta, b.ObjectMeta)
+		return object.OlderFirst(a.ObjectMeta, b.ObjectMeta)
 	})
 	return next, append(warnings, next.retirePools(c, vips)...)
 }
 
 // acceptPools returns the version of each pool that is active, sorted by name. A pool that is
 // invalid, or that overlaps another pool after an edit, keeps its version in previous.
-func acceptPools(previous, pools []addressPool) (accepted []addressPool, warnings []objectWarning) {
+func acceptPools(previous, pools []addressPool) (accepted []addressPool, warnings []object.Warning) {
 	pools = slices.SortedFunc(slices.Values(pools), func(a, b addressPool) int {
-		return olderFirst(a.ObjectMeta, b.ObjectMeta)
+		return object.OlderFirst(a.ObjectMeta, b.ObjectMeta)
 	})
 	// Start from the new version of every pool, and revert one offender at a time. Edits that are
 	// only valid together, such as moving a range between two pools, are thereby accepted.
@@ -145,7 +135,7 @@ func acceptPools(previous, pools []addressPool) (accepted []addressPool, warning
 
 // retirePools keeps those pools of prev that have VIPs which are in no current pool. It returns a
 // warning for each such pool that still exists.
-func (c *poolConfig) retirePools(prev poolConfig, vips []netip.Addr) (warnings []objectWarning) {
+func (c *poolConfig) retirePools(prev poolConfig, vips []netip.Addr) (warnings []object.Warning) {
 	orphans := slices.Clone(vips)
 	for _, p := range c.Pools {
 		parsed, _ := p.toPool(nil)
@@ -166,10 +156,10 @@ func (c *poolConfig) retirePools(prev poolConfig, vips []netip.Addr) (warnings [
 		})
 		if exists {
 			r.Pool.Labels = current.Labels
-			ref := objectRef(metalLBGroupVersion.String(), "IPAddressPool", &current)
+			ref := object.Ref(metalLBGroupVersion.String(), "IPAddressPool", &current)
 			note := fmt.Sprintf("Addresses that were removed from this pool are still in use by Services, "+
 				"which keep them: %v", stranded)
-			warnings = append(warnings, objectWarning{ref, reasonOutsidePool, note})
+			warnings = append(warnings, object.Warning{Ref: ref, Reason: reasonOutsidePool, Note: note})
 		}
 		// Advertisements are often deleted along with their pool, which must not withdraw the VIPs.
 		if ads := c.advertisementsFor(r.Pool); exists || len(ads) > 0 {

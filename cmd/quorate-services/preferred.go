@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quorate/quorate/cmd/quorate-services/internal/object"
 	"github.com/quorate/quorate/cmd/quorate-services/internal/service"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/util/slicesx"
@@ -65,7 +66,7 @@ func (pl *plan) preferredMember(g *group) string {
 	if len(claims) == 0 {
 		return ""
 	}
-	oldest := slices.MinFunc(claims, func(a, b *claim) int { return olderFirst(a.svc.ObjectMeta, b.svc.ObjectMeta) })
+	oldest := slices.MinFunc(claims, func(a, b *claim) int { return object.OlderFirst(a.svc.ObjectMeta, b.svc.ObjectMeta) })
 	member, found := slicesx.Find(pl.members, func(m string) bool { return pl.nodeName(m) == preference(oldest) })
 	obstacle := "no Node of that name runs quorate"
 	if found {

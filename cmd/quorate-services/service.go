@@ -8,6 +8,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/quorate/quorate/cmd/quorate-services/internal/object"
 	"github.com/quorate/quorate/cmd/quorate-services/internal/service"
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
@@ -54,7 +55,7 @@ func requestsMove(s *corev1.Service) bool {
 // indexExternalIPs returns the Services that list each address in spec.externalIPs, oldest first.
 func indexExternalIPs(all []*corev1.Service) map[netip.Addr][]*corev1.Service {
 	users := slicesx.Filter(all, func(s *corev1.Service) bool { return len(s.Spec.ExternalIPs) > 0 })
-	slices.SortFunc(users, func(a, b *corev1.Service) int { return olderFirst(a.ObjectMeta, b.ObjectMeta) })
+	slices.SortFunc(users, func(a, b *corev1.Service) int { return object.OlderFirst(a.ObjectMeta, b.ObjectMeta) })
 	out := map[netip.Addr][]*corev1.Service{}
 	for _, s := range users {
 		for _, a := range service.ExternalAddrs(s) {

@@ -15,6 +15,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/quorate/quorate/cmd/quorate-services/internal/object"
 	"github.com/quorate/quorate/cmd/quorate-services/internal/service"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/nodestatus"
@@ -205,7 +206,7 @@ func (p *statusPass) reportDown(ctx context.Context, cl *claim, a netip.Addr) {
 			family := familyKey{cl.svc.UID, a.Is4()}
 			p.refusals[family] = refusal{fmt.Sprintf("VIP %s %s", a, reason), p.refusals[a].until}
 		}
-		p.recordEvent(ctx, objectRef("v1", "Service", cl.svc),
+		p.recordEvent(ctx, object.Ref("v1", "Service", cl.svc),
 			event{corev1.EventTypeWarning, "AddressRefused", fmt.Sprintf("VIP %s %s", a, reason)})
 	} else if overdue && cl.reason == "" {
 		if refused {

@@ -15,6 +15,11 @@ var internalPackages = []packageSpec{
 		purpose:     "nftables rules that expose only the ports of Services at their VIPs",
 	},
 	{
+		path:    "cmd/quorate-services/internal/object",
+		layer:   layerInternal,
+		purpose: "references to Kubernetes objects, and their order",
+	},
+	{
 		path:    "cmd/quorate-services/internal/service",
 		layer:   layerInternal,
 		purpose: "the addresses that a Kubernetes Service has and requests",
