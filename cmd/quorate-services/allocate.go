@@ -9,6 +9,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/quorate/quorate/cmd/quorate-services/internal/pool"
 	"github.com/quorate/quorate/cmd/quorate-services/internal/service"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/util/slicesx"
@@ -51,18 +52,18 @@ func (pl *plan) checkRequest(s *corev1.Service, a netip.Addr) string {
 
 // checkPool returns why no pool offers the address a to a Service, or "" if one does.
 func (pl *plan) checkPool(s *corev1.Service, a netip.Addr) string {
-	if pl.pools.findContaining(s, a) != nil {
+	if pl.pools.FindContaining(s, a) != nil {
 		return ""
 	}
-	p, found := slicesx.Find(pl.pools, func(p *pool) bool { return !p.retired && p.spans(a) })
+	p, found := slicesx.Find(pl.pools, func(p *pool.Pool) bool { return !p.Retired && p.Spans(a) })
 	switch {
 	case !found:
 		return "is not in any pool that the controller sees: add it to spec.addresses of an IPAddressPool " +
 			"or to --pool; " + poolSourcesHint
-	case !p.isUsable(a):
-		return "is excluded by spec.avoidBuggyIPs of IPAddressPool " + p.name
-	case p.allowsService != nil && !p.allowsService(s):
-		return "is in IPAddressPool " + p.name + ", whose spec.serviceAllocation does not select this Service"
+	case !p.IsUsable(a):
+		return "is excluded by spec.avoidBuggyIPs of IPAddressPool " + p.Name
+	case !p.Allows(s):
+		return "is in IPAddressPool " + p.Name + ", whose spec.serviceAllocation does not select this Service"
 	}
 	return fmt.Sprintf("is not in the pool %.253q, which %s selects", service.RequestedPool(s), service.PoolField(s))
 }
@@ -135,19 +136,19 @@ func (pl *plan) needsPoolAddr(c *claim, v4 bool) bool {
 		return false
 	}
 	current := c.assignedAddr(v4)
-	return !current.IsValid() || service.RequestedPool(c.svc) != "" && pl.pools.findContaining(c.svc, current) == nil
+	return !current.IsValid() || service.RequestedPool(c.svc) != "" && pl.pools.FindContaining(c.svc, current) == nil
 }
 
 // candidatePools returns the pools from which a Service may get an address of one family, best
 // first. A dual-stack Service prefers a pool that also provides its other address.
-func (pl *plan) candidatePools(c *claim, v4 bool) []*pool {
+func (pl *plan) candidatePools(c *claim, v4 bool) []*pool.Pool {
 	other := c.assignedAddr(!v4)
 	needsOther := len(c.svc.Spec.IPFamilies) == 2 && pl.needsPoolAddr(c, !v4)
-	var both, rest []*pool
-	for _, p := range pl.pools.forService(c.svc) {
-		hasOther := other.IsValid() && p.contains(other)
+	var both, rest []*pool.Pool
+	for _, p := range pl.pools.ForService(c.svc) {
+		hasOther := other.IsValid() && p.Contains(other)
 		requested := service.RequestedPool(c.svc) != "" || hasOther && other == requestedAddr(c.svc, !v4)
-		if p.explicitOnly && !requested {
+		if p.ExplicitOnly && !requested {
 			continue
 		}
 		if hasOther || needsOther && pl.firstAvailable(c, p, !v4).IsValid() {
@@ -160,9 +161,9 @@ func (pl *plan) candidatePools(c *claim, v4 bool) []*pool {
 }
 
 // firstAvailable returns the first address of p that is free or that c can share, or the zero Addr.
-func (pl *plan) firstAvailable(c *claim, p *pool, v4 bool) netip.Addr {
+func (pl *plan) firstAvailable(c *claim, p *pool.Pool, v4 bool) netip.Addr {
 	wantsToShare := service.SharingKey(c.svc) != ""
-	return p.firstFree(v4, func(a netip.Addr) bool {
+	return p.FirstFree(v4, func(a netip.Addr) bool {
 		if pl.claimsByAddr[a] != nil && !wantsToShare {
 			return false
 		}
@@ -173,8 +174,8 @@ func (pl *plan) firstAvailable(c *claim, p *pool, v4 bool) netip.Addr {
 // explainNoAddress returns why no pool has an address of one family for a Service.
 func (pl *plan) explainNoAddress(s *corev1.Service, v4 bool) string {
 	name := service.RequestedPool(s)
-	visible := slices.ContainsFunc(pl.pools, func(p *pool) bool { return !p.retired && (name == "" || p.name == name) })
-	allowed := pl.pools.forService(s)
+	visible := slices.ContainsFunc(pl.pools, func(p *pool.Pool) bool { return !p.Retired && (name == "" || p.Name == name) })
+	allowed := pl.pools.ForService(s)
 	switch {
 	case !visible && name != "":
 		return fmt.Sprintf("the controller sees no pool %.253q: correct %s; %s", name, service.PoolField(s), poolSourcesHint)
@@ -182,7 +183,7 @@ func (pl *plan) explainNoAddress(s *corev1.Service, v4 bool) string {
 		return "the controller sees no pool: create an IPAddressPool or set --pool; " + poolSourcesHint
 	case len(allowed) == 0:
 		return "this Service may use no pool: change spec.serviceAllocation of an IPAddressPool to select it"
-	case name == "" && !slices.ContainsFunc(allowed, func(p *pool) bool { return !p.explicitOnly }):
+	case name == "" && !slices.ContainsFunc(allowed, func(p *pool.Pool) bool { return !p.ExplicitOnly }):
 		return "no pool assigns addresses automatically: select one with " + service.PoolField(s) +
 			", or set spec.autoAssign of an IPAddressPool to true"
 	}

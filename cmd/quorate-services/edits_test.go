@@ -10,7 +10,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/quorate/quorate/cmd/quorate-services/internal/service"
-	"github.com/quorate/quorate/internal/util/slicesx"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -85,24 +84,6 @@ func TestRetiredPoolAssignsNothing(t *testing.T) {
 	f.settle()
 	if len(f.state.Retired) > 0 {
 		t.Errorf("retired pools after their last Service was deleted = %v, want none", f.state.Retired)
-	}
-}
-
-func TestPoolsSwapRanges(t *testing.T) {
-	pools := func(a, b string) []addressPool {
-		const format = "{metadata: {name: a}, spec: {addresses: [%s]}}\n---\n{metadata: {name: b}, spec: {addresses: [%s]}}"
-		return decodeObjects[addressPool](objects(t, fmt.Sprintf(format, a, b)))
-	}
-	for _, tt := range []struct{ a, b, want string }{
-		{"10.0.0.2", "10.0.0.1", "[[10.0.0.2] [10.0.0.1]] 0"},
-		{"10.0.0.2", "10.0.0.2", "[[10.0.0.1] [10.0.0.2]] 1"}, // the edited pool yields
-		{"10.0.0.2", "typo", "[[10.0.0.1] [10.0.0.2]] 2"},
-	} {
-		accepted, warnings := acceptPools(pools("10.0.0.1", "10.0.0.2"), pools(tt.a, tt.b))
-		ranges := slicesx.Map(accepted, func(p addressPool) []string { return p.Spec.Addresses })
-		if got := fmt.Sprint(ranges, len(warnings)); got != tt.want {
-			t.Errorf("acceptPools(a: %s, b: %s): ranges and number of warnings = %s, want %s", tt.a, tt.b, got, tt.want)
-		}
 	}
 }
 

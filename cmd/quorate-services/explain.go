@@ -13,6 +13,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/quorate/quorate/cmd/quorate-services/internal/pool"
 	"github.com/quorate/quorate/cmd/quorate-services/internal/service"
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
@@ -36,8 +37,8 @@ func otherAddressHint(s *corev1.Service) string {
 
 // interfaceField names the setting that selects the interface of the VIP a.
 func (pl *plan) interfaceField(a netip.Addr) string {
-	if p, found := slicesx.Find(pl.pools, func(p *pool) bool { return p.contains(a) }); found && !p.fromFlag {
-		return "spec.interfaces of the L2Advertisement for pool " + p.name
+	if p, found := slicesx.Find(pl.pools, func(p *pool.Pool) bool { return p.Contains(a) }); found && !p.FromFlag {
+		return "spec.interfaces of the L2Advertisement for pool " + p.Name
 	}
 	return "the flag --interface"
 }

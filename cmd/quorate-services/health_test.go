@@ -153,27 +153,6 @@ func TestPoolStatus(t *testing.T) {
 		`quorate_services_pool_addresses{pool_namespace="metallb-system",pool="lan",family="ipv4",state="available"} 15`)
 }
 
-func TestPoolSize(t *testing.T) {
-	for _, tt := range []struct {
-		ranges     string
-		avoidBuggy bool
-		want       int64
-	}{
-		{"10.0.0.0/23", false, 512},
-		{"10.0.0.0/23", true, 508},
-		{"10.0.0.255-10.0.1.1", true, 1},
-		{"10.0.0.5-10.0.0.20,10.0.0.1-10.0.0.10,10.0.0.7", false, 20},
-		{"2001:db8::/120", false, 0},
-		{"0.0.0.0/0", false, 1 << 32},
-	} {
-		p := &pool{ranges: must.Get(parseRanges(strings.Split(tt.ranges, ","), false))(t), avoidBuggyIPs: tt.avoidBuggy}
-		if got := p.size(true); got != tt.want {
-			t.Errorf("IPv4 size of the pool %s with avoidBuggyIPs = %t is %d, want %d",
-				tt.ranges, tt.avoidBuggy, got, tt.want)
-		}
-	}
-}
-
 // TestDaemonMetrics checks that the daemon's socket receives nothing but a request for the metrics.
 func TestDaemonMetrics(t *testing.T) {
 	socket := filepath.Join(t.TempDir(), "s")

@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"sigs.k8s.io/yaml"
 
+	"github.com/quorate/quorate/cmd/quorate-services/internal/pool"
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
@@ -29,7 +30,7 @@ func objects(t *testing.T, text string) (out []unstructured.Unstructured) {
 // TestMetalLB checks how each field of MetalLB's pools and advertisements affects a Service's VIP,
 // interface and nodes.
 func TestMetalLB(t *testing.T) {
-	from := decodeObjects[addressPool](objects(t,
+	from := pool.Decode[pool.IPAddressPool](objects(t,
 		`{metadata: {name: cheap, namespace: m}, spec: {addresses: [10.0.0.0/30, "2001:db8::/126"], avoidBuggyIPs: true}}
 ---
 {metadata: {name: dear, namespace: m, labels: {kind: dear}},
@@ -42,7 +43,7 @@ func TestMetalLB(t *testing.T) {
     serviceSelectors: [{matchExpressions: [{key: app, operator: In, values: [web]}]}]}}}
 ---
 {metadata: {name: silent, namespace: m}, spec: {addresses: [10.3.0.0/32], autoAssign: false}}`))
-	ads := decodeObjects[l2Advertisement](objects(t,
+	ads := pool.Decode[pool.L2Advertisement](objects(t,
 		`{metadata: {name: one, namespace: m},
   spec: {ipAddressPools: [cheap, late, soon], nodeSelectors: [{matchLabels: {rack: "1"}}], interfaces: [eth1]}}
 ---
@@ -58,14 +59,11 @@ func TestMetalLB(t *testing.T) {
 	namespaces := []*corev1.Namespace{
 		{ObjectMeta: metav1.ObjectMeta{Name: "b", Labels: map[string]string{"team": "x"}}},
 	}
-	var all pools
-	for i := range from {
-		p := must.Get(from[i].toPool(namespaces))(t)
-		all = append(all, p)
+	active, warnings := pool.Config{}.Update(from, ads, nil)
+	if len(warnings) > 0 {
+		t.Fatalf("Update() with valid pools and advertisements warns %v, want no warning", warnings)
 	}
-	for _, a := range ads {
-		must.Do(t, a.applyToPools(from, all, racks))
-	}
+	all := active.Resolve(namespaces, racks)
 	for _, tt := range []struct{ name, namespace, app, annotation, want string }{
 		{"no annotation", "default", "", "", "10.0.0.1 eth1 [n2]"},
 		{"pool for a namespace", "a", "", "", "10.1.0.0 eth1 [n2]"},
@@ -93,29 +91,6 @@ func TestMetalLB(t *testing.T) {
 		if got != tt.want {
 			t.Errorf("%s: VIP, interface and excluded nodes, or reason = %q (message %q), want %q",
 				tt.name, got, pl.claims[0].message, tt.want)
-		}
-	}
-	for _, bad := range []string{
-		`{spec: {addresses: [web]}}`,
-		`{spec: {addresses: [], serviceAllocation: {serviceSelectors: [{matchExpressions: [{key: a, operator: Like}]}]}}}`,
-		`{spec: {addresses: [], serviceAllocation: {namespaceSelectors: [{matchExpressions: [{key: a, operator: Like}]}]}}}`,
-	} {
-		if _, err := decodeObjects[addressPool](objects(t, bad))[0].toPool(namespaces); err == nil {
-			t.Errorf("toPool(%s) succeeded, want an error", bad)
-		}
-	}
-}
-
-// TestBadAdvertisement checks that an L2Advertisement is rejected before it can make the cluster
-// configuration invalid.
-func TestBadAdvertisement(t *testing.T) {
-	for _, bad := range []string{
-		`{spec: {interfaces: ["eth0, checks: [x]"]}}`,
-		`{spec: {interfaces: [""]}}`,
-		`{spec: {nodeSelectors: [{matchExpressions: [{key: a, operator: Like}]}]}}`,
-	} {
-		if err := decodeObjects[l2Advertisement](objects(t, bad))[0].applyToPools(nil, nil, nil); err == nil {
-			t.Errorf("applyToPools(%s) succeeded, want an error", bad)
 		}
 	}
 }

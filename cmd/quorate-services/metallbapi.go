@@ -22,6 +22,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/quorate/quorate/cmd/quorate-services/internal/object"
+	"github.com/quorate/quorate/cmd/quorate-services/internal/pool"
 	"github.com/quorate/quorate/internal/util/slicesx"
 	"github.com/quorate/quorate/internal/util/syncx"
 )
@@ -38,14 +39,13 @@ const (
 )
 
 var (
-	metalLBGroupVersion = schema.GroupVersion{Group: "metallb.io", Version: "v1beta1"}
-	poolResource        = metalLBGroupVersion.WithResource("ipaddresspools")
+	poolResource = pool.GroupVersion.WithResource("ipaddresspools")
 	// The BGP resources are read only to warn that they are not supported. BGPPeers are read in
 	// their storage version, because any other version needs MetalLB's conversion webhook.
 	bgpResources = []schema.GroupVersionResource{
-		metalLBGroupVersion.WithResource("bgpadvertisements"),
-		metalLBGroupVersion.WithResource("bfdprofiles"),
-		metalLBGroupVersion.WithResource("communities"),
+		pool.GroupVersion.WithResource("bgpadvertisements"),
+		pool.GroupVersion.WithResource("bfdprofiles"),
+		pool.GroupVersion.WithResource("communities"),
 		{Group: "metallb.io", Version: "v1beta2", Resource: "bgppeers"},
 	}
 )
@@ -74,7 +74,7 @@ func (c *controller) refreshPools(ctx context.Context, vips []netip.Addr) error 
 	pools, _, err := c.listObjects(ctx, poolResource, metav1.NamespaceAll)
 	var ads []unstructured.Unstructured
 	if err == nil {
-		ads, _, err = c.listObjects(ctx, metalLBGroupVersion.WithResource("l2advertisements"), metav1.NamespaceAll)
+		ads, _, err = c.listObjects(ctx, pool.GroupVersion.WithResource("l2advertisements"), metav1.NamespaceAll)
 	}
 	if err != nil {
 		// Pools from flags work without any access to the MetalLB resources.
@@ -89,14 +89,14 @@ func (c *controller) refreshPools(ctx context.Context, vips []netip.Addr) error 
 		namespaces := strings.Join(append([]string{c.namespace}, c.poolNamespaces...), ", ")
 		problem := fmt.Errorf("quorate reads pools and advertisements only from the namespaces %s; "+
 			"move the object, or add its namespace to --pool-namespaces", namespaces)
-		misplaced = append(misplaced, notApplied(o.GetKind(), &o, false, problem))
+		misplaced = append(misplaced, pool.NotApplied(o.GetKind(), &o, false, problem))
 		return false
 	}
 	c.poolObjects = slicesx.Filter(pools, trusted)
-	previous := c.state.poolConfig
-	c.state.poolConfig, c.poolWarnings = c.state.update(decodeObjects[addressPool](c.poolObjects),
-		decodeObjects[l2Advertisement](slicesx.Filter(ads, trusted)), vips)
-	if !reflect.DeepEqual(previous, c.state.poolConfig) {
+	previous := c.state.Config
+	c.state.Config, c.poolWarnings = c.state.Update(pool.Decode[pool.IPAddressPool](c.poolObjects),
+		pool.Decode[pool.L2Advertisement](slicesx.Filter(ads, trusted)), vips)
+	if !reflect.DeepEqual(previous, c.state.Config) {
 		clear(c.refusals) // the edit may be the fix that a condition asked for
 	}
 	c.poolWarnings = append(c.poolWarnings, misplaced...)
@@ -134,7 +134,7 @@ func (c *controller) warnAboutBGP(ctx context.Context) {
 			items, _, _ := c.listObjects(ctx, resource, metav1.NamespaceAll) // an error only costs a warning
 			for _, o := range items {
 				ref := object.Ref(o.GetAPIVersion(), o.GetKind(), &o)
-				warnings = append(warnings, object.Warning{Ref: ref, Reason: reasonNotApplied, Note: note})
+				warnings = append(warnings, object.Warning{Ref: ref, Reason: pool.ReasonNotApplied, Note: note})
 			}
 		}
 		log.record(ctx, &c.kubeAPI, warnings)
@@ -150,19 +150,6 @@ type poolUsage struct {
 // poolUsage returns the usage of each pool that is not retired. Pools from flags with the same name
 // count as one.
 func (pl *plan) poolUsage() (out []poolUsage) {
-	var merged []*pool
-	for _, p := range pl.pools {
-		same, found := slicesx.Find(merged, func(o *pool) bool {
-			return o.namespace == p.namespace && o.name == p.name
-		})
-		switch {
-		case p.retired:
-		case found:
-			same.ranges = slices.Concat(same.ranges, p.ranges)
-		default:
-			merged = append(merged, new(*p))
-		}
-	}
 	used := map[netip.Addr]bool{}
 	for _, addrs := range []map[netip.Addr]string{pl.reserved, pl.foreign} {
 		for a := range addrs {
@@ -175,10 +162,10 @@ func (pl *plan) poolUsage() (out []poolUsage) {
 	for a := range pl.claimsByAddr {
 		used[a] = true
 	}
-	for _, p := range merged {
-		u := poolUsage{namespace: p.namespace, name: p.name, available: [2]int64{p.size(true), p.size(false)}}
+	for _, p := range pl.pools.Merged() {
+		u := poolUsage{namespace: p.Namespace, name: p.Name, available: [2]int64{p.Size(true), p.Size(false)}}
 		for a, assigned := range used {
-			if !p.contains(a) {
+			if !p.Contains(a) {
 				continue
 			}
 			family := a.BitLen() / 128
@@ -228,7 +215,7 @@ func (c *controller) syncPoolStatuses(ctx context.Context, usage []poolUsage) (e
 // syncL2Statuses maintains a MetalLB ServiceL2Status object for each Service whose VIP is being
 // served. The status of such an object is immutable, so a change replaces the object.
 func (c *controller) syncL2Statuses(ctx context.Context, pl *plan) error {
-	resource := metalLBGroupVersion.WithResource("servicel2statuses")
+	resource := pool.GroupVersion.WithResource("servicel2statuses")
 	items, defined, err := c.listObjects(ctx, resource, c.namespace)
 	if !defined {
 		return err

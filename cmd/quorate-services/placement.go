@@ -7,6 +7,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/quorate/quorate/cmd/quorate-services/internal/pool"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
@@ -103,27 +104,27 @@ type placement struct {
 // uses it and returns false.
 func (pl *plan) placeGroup(g *group) bool {
 	claims := pl.claimsByAddr[g.addr]
-	var scope announceScope
+	var scope pool.Scope
 	anyInterface := false
 	for _, c := range claims {
 		g.services = append(g.services, c.svc)
 		for _, s := range pl.scopesFor(c, g.addr) {
-			scope.nodes = append(scope.nodes, s.nodes...)
-			scope.interfaces = append(scope.interfaces, s.interfaces...)
-			scope.arpInterfaces = append(scope.arpInterfaces, s.arpInterfaces...)
-			anyInterface = anyInterface || len(s.arpInterfaces) == 0
+			scope.Nodes = append(scope.Nodes, s.Nodes...)
+			scope.Interfaces = append(scope.Interfaces, s.Interfaces...)
+			scope.ARPInterfaces = append(scope.ARPInterfaces, s.ARPInterfaces...)
+			anyInterface = anyInterface || len(s.ARPInterfaces) == 0
 		}
 	}
 	if !anyInterface {
-		g.ARP = slices.Compact(slices.Sorted(slices.Values(scope.arpInterfaces)))
+		g.ARP = slices.Compact(slices.Sorted(slices.Values(scope.ARPInterfaces)))
 	}
 	capable := pl.chooseInterface(g, scope)
 	allowed := pl.selectNodes(g, capable)
 	g.excludedNodes = slicesx.Filter(pl.members, func(n string) bool { return !slices.Contains(allowed, n) })
 
-	pl.placements[g.addr] = placement{g.Interface, scope.nodes, allowed}
+	pl.placements[g.addr] = placement{g.Interface, scope.Nodes, allowed}
 
-	if len(scope.nodes) > 0 && pl.refusals[placementKey{addr: g.addr}].reason == "" {
+	if len(scope.Nodes) > 0 && pl.refusals[placementKey{addr: g.addr}].reason == "" {
 		return true
 	}
 	for _, c := range claims {
@@ -152,7 +153,7 @@ func (pl *plan) reportNotAnnounced(c *claim, a netip.Addr) {
 		"or change spec.ipAddressPools or spec.ipAddressPoolSelectors"
 	if len(pl.scopesFor(c, a)) > 0 {
 		text = "spec.nodeSelectors of its L2Advertisement selects no node that runs quorate"
-	} else if slices.ContainsFunc(pl.pools, func(p *pool) bool { return p.contains(a) && len(p.scopes) > 0 }) {
+	} else if slices.ContainsFunc(pl.pools, func(p *pool.Pool) bool { return p.Contains(a) && len(p.Scopes) > 0 }) {
 		text = "spec.serviceSelectors of its L2Advertisement does not select this Service"
 	}
 	c.setFamilyProblem(a.Is4(), "NotAnnounced", "VIP %s is not announced: %s", a, text)
@@ -160,39 +161,39 @@ func (pl *plan) reportNotAnnounced(c *claim, a netip.Addr) {
 
 // scopesFor returns the scopes in which the VIP a is announced for a Service. A Service keeps a VIP
 // that has left its pool, and the pool's advertisements still apply to it.
-func (pl *plan) scopesFor(c *claim, a netip.Addr) []*announceScope {
+func (pl *plan) scopesFor(c *claim, a netip.Addr) []*pool.Scope {
 	if withheld, _ := pl.withheldReason(c.svc, a); withheld != "" {
 		return nil
 	}
-	p := pl.pools.findContaining(c.svc, a)
+	p := pl.pools.FindContaining(c.svc, a)
 	if p == nil {
-		p, _ = slicesx.Find(pl.pools, func(p *pool) bool { return p.contains(a) })
+		p, _ = slicesx.Find(pl.pools, func(p *pool.Pool) bool { return p.Contains(a) })
 		if slices.Contains(c.addrs, a) {
-			c.setWarning(reasonOutsidePool, "VIP %s %s. The Service keeps it until it requests another address or pool",
+			c.setWarning(pool.ReasonOutsidePool, "VIP %s %s. The Service keeps it until it requests another address or pool",
 				a, pl.checkPool(c.svc, a))
 		}
 	}
-	if p == nil || p.fromFlag {
-		return []*announceScope{{nodes: pl.members, interfaces: []string{pl.defaultInterface}}}
+	if p == nil || p.FromFlag {
+		return []*pool.Scope{{Nodes: pl.members, Interfaces: []string{pl.defaultInterface}}}
 	}
-	return slicesx.Filter(p.scopes, func(s *announceScope) bool { return s.services.match(c.svc.Labels, true) })
+	return slicesx.Filter(p.Scopes, func(s *pool.Scope) bool { return s.Selects(c.svc) })
 }
 
 // chooseInterface sets g's interface to the one in scope that the most nodes can use, and returns
 // those nodes. If no running node can use any of them, a configured VIP stays on its interface.
-func (pl *plan) chooseInterface(g *group, scope announceScope) (capable []string) {
+func (pl *plan) chooseInterface(g *group, scope pool.Scope) (capable []string) {
 	nodesFor := func(iface string) []string {
 		return slicesx.Filter(pl.members, func(n string) bool {
-			return slices.Contains(scope.nodes, n) && pl.refusals[placementKey{g.addr, iface, n}].reason == ""
+			return slices.Contains(scope.Nodes, n) && pl.refusals[placementKey{g.addr, iface, n}].reason == ""
 		})
 	}
-	for i, iface := range slices.Compact(slices.Sorted(slices.Values(scope.interfaces))) {
+	for i, iface := range slices.Compact(slices.Sorted(slices.Values(scope.Interfaces))) {
 		if nodes := nodesFor(iface); i == 0 || len(nodes) > len(capable) {
 			g.Interface = iface
 			capable = nodes
 		}
 	}
-	refusedByAll := slices.ContainsFunc(scope.nodes, pl.isUsable) && !slices.ContainsFunc(capable, pl.isUsable)
+	refusedByAll := slices.ContainsFunc(scope.Nodes, pl.isUsable) && !slices.ContainsFunc(capable, pl.isUsable)
 	previous, configured := pl.interfaces[g.addr]
 	if !refusedByAll || !configured || previous.Interface == g.Interface {
 		return capable
@@ -201,7 +202,7 @@ func (pl *plan) chooseInterface(g *group, scope announceScope) (capable []string
 		c.setWarning("InterfaceUnavailable", "no node can use spec.interfaces of the L2Advertisement for VIP %s, "+
 			"so the VIP stays on its previous interface", g.addr)
 	}
-	for _, iface := range scope.interfaces {
+	for _, iface := range scope.Interfaces {
 		pl.unusableInterfaces[iface] = true
 	}
 	g.vipInterfaces = previous

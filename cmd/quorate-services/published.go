@@ -8,6 +8,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/quorate/quorate/cmd/quorate-services/internal/pool"
 	"github.com/quorate/quorate/cmd/quorate-services/internal/service"
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
@@ -41,7 +42,7 @@ func (pl *plan) withheldReason(s *corev1.Service, a netip.Addr) (reason, text st
 		return "AddressRefused", use
 	}
 	if text := pl.checkPool(s, a); text != "" {
-		return reasonOutsidePool, text
+		return pool.ReasonOutsidePool, text
 	}
 	return "", ""
 }
@@ -76,13 +77,13 @@ func (pl *plan) assignRecorded(c *claim, v4 bool) {
 
 // wantsMove reports whether the address to meets a Service's request while from does not.
 func (pl *plan) wantsMove(s *corev1.Service, from, to netip.Addr) bool {
-	if pl.pools.findContaining(s, to) == nil || from == to {
+	if pl.pools.FindContaining(s, to) == nil || from == to {
 		return false
 	}
 	if want := requestedAddr(s, to.Is4()); want.IsValid() {
 		return want == to
 	}
-	return service.RequestedPool(s) != "" && pl.pools.findContaining(s, from) == nil
+	return service.RequestedPool(s) != "" && pl.pools.FindContaining(s, from) == nil
 }
 
 // assignExchanged grants the requests of Services that exchange their VIPs, and would otherwise

@@ -89,7 +89,7 @@ func checkInvariant(pl *plan, isUp func(netip.Addr) bool) error {
 				return fmt.Errorf("%s gets %s, want it reserved while %s publishes it", name, after, o.Name)
 			}
 		}
-		unseen := pl.pools.findContaining(c.svc, after) == nil && !pl.isConfigured(after)
+		unseen := pl.pools.FindContaining(c.svc, after) == nil && !pl.isConfigured(after)
 		if unseen && (isUp(after) || c.reason == "" && len(c.leaving) == 0) {
 			return fmt.Errorf("%s has %s without a pool: up = %t and reason = %q, want it down with a reason",
 				name, after, isUp(after), c.reason)

@@ -15,6 +15,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/quorate/quorate/cmd/quorate-services/internal/firewall"
+	"github.com/quorate/quorate/cmd/quorate-services/internal/pool"
 )
 
 // The name of the ConfigMap that stores the savedState, and the key within it.
@@ -27,7 +28,7 @@ const (
 // conflicting edit disturbs no running Service, even after a restart. Losing it moves no VIP from
 // one Service to another, because the cluster configuration and the statuses record those.
 type savedState struct {
-	poolConfig
+	pool.Config
 	Sharers map[types.UID]sharer `json:"sharers,omitempty"`
 	// Every instance reads the interfaces, to write its host's ARP rules.
 	Interfaces map[netip.Addr]vipInterfaces `json:"interfaces,omitempty"`

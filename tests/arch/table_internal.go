@@ -20,6 +20,12 @@ var internalPackages = []packageSpec{
 		purpose: "references to Kubernetes objects, and their order",
 	},
 	{
+		path:        "cmd/quorate-services/internal/pool",
+		layer:       layerInternal,
+		peerImports: []string{"cmd/quorate-services/internal/object", "cmd/quorate-services/internal/service"},
+		purpose:     "address pools from flags and from MetalLB's objects",
+	},
+	{
 		path:    "cmd/quorate-services/internal/service",
 		layer:   layerInternal,
 		purpose: "the addresses that a Kubernetes Service has and requests",

@@ -1,4 +1,9 @@
-package main
+// Package pool describes which addresses a Service may get, and where they are announced.
+//
+// A [Pool] comes from the flag --pool, or from MetalLB's IPAddressPools and L2Advertisements, of
+// which a [Config] keeps the last valid versions. The package performs no I/O, and does not track
+// which addresses are assigned.
+package pool
 
 import (
 	"cmp"
@@ -19,39 +24,39 @@ import (
 // An addrRange is an inclusive range of addresses of one IP family.
 type addrRange struct{ first, last netip.Addr }
 
-// A pool is a set of addresses that can be assigned to Services.
-type pool struct {
-	namespace, name string // the namespace is empty for a pool from a flag
+// A Pool is a set of addresses that can be assigned to Services.
+type Pool struct {
+	Namespace, Name string // the namespace is empty for a pool from a flag
 	ranges          []addrRange
 	// If set, the pool is used only for Services that request it by name or request one of its
 	// addresses.
-	explicitOnly  bool
+	ExplicitOnly  bool
 	avoidBuggyIPs bool // skip IPv4 addresses that end in .0 or .255
 	// Selects the Services that may use the pool; nil allows all.
 	allowsService func(*corev1.Service) bool
 	// Among the pools that a Service may use, lower values come first.
 	priority int
-	scopes   []*announceScope // where the pool's VIPs are announced
+	Scopes   []*Scope // where the pool's VIPs are announced
 	// Defined by a flag instead of MetalLB, so it needs no L2Advertisement.
-	fromFlag bool
+	FromFlag bool
 	// The pool was deleted or shrunk. It assigns no addresses, but its scopes still apply to the
 	// VIPs that came from it.
-	retired bool
+	Retired bool
 }
 
-// pools is a list of pools in order of preference.
-type pools []*pool
+// List is a list of pools in order of preference.
+type List []*Pool
 
 // Set adds a pool from a flag value such as 10.0.0.192/28,2001:db8::/120 or
 // public=203.0.113.10-203.0.113.20.
-func (p *pools) Set(text string) error {
+func (l *List) Set(text string) error {
 	name, list, named := strings.Cut(text, "=")
 	if !named {
 		name = ""
 		list = text
 	}
 	spans, err := parseRanges(strings.Split(list, ","), true)
-	*p = append(*p, &pool{name: name, ranges: spans, explicitOnly: named, priority: math.MaxInt, fromFlag: true})
+	*l = append(*l, &Pool{Name: name, ranges: spans, ExplicitOnly: named, priority: math.MaxInt, FromFlag: true})
 	return err
 }
 
@@ -96,16 +101,21 @@ func parseRange(item string, hostsOnly bool) (addrRange, error) {
 	return addrRange{a, b}, err
 }
 
-func (p *pool) isUsable(a netip.Addr) bool {
+// Allows reports whether a Service may use the pool.
+func (p *Pool) Allows(s *corev1.Service) bool { return p.allowsService == nil || p.allowsService(s) }
+
+// IsUsable reports whether the pool's setting avoidBuggyIPs permits the address a.
+func (p *Pool) IsUsable(a netip.Addr) bool {
 	end := a.AsSlice()[a.BitLen()/8-1]
 	buggy := !a.Is6() && (end == 0 || end == 255)
 	return !p.avoidBuggyIPs || !buggy
 }
 
-func (p *pool) contains(a netip.Addr) bool { return p.isUsable(a) && p.spans(a) }
+// Contains reports whether a is a usable address in one of the pool's ranges.
+func (p *Pool) Contains(a netip.Addr) bool { return p.IsUsable(a) && p.Spans(a) }
 
-// spans reports whether a is in one of the pool's ranges.
-func (p *pool) spans(a netip.Addr) bool {
+// Spans reports whether a is in one of the pool's ranges.
+func (p *Pool) Spans(a netip.Addr) bool {
 	// No check of the IP family is needed: every IPv4 address sorts before every IPv6 address, so
 	// no address falls into a range of the other family.
 	return slices.ContainsFunc(p.ranges, func(s addrRange) bool {
@@ -113,12 +123,12 @@ func (p *pool) spans(a netip.Addr) bool {
 	})
 }
 
-// firstFree returns the first usable address of the given IP family for which available returns
+// FirstFree returns the first usable address of the given IP family for which available returns
 // true, or the zero Addr if there is none.
-func (p *pool) firstFree(v4 bool, available func(netip.Addr) bool) netip.Addr {
+func (p *Pool) FirstFree(v4 bool, available func(netip.Addr) bool) netip.Addr {
 	for _, s := range p.ranges {
 		for a := s.first; s.first.Is4() == v4 && a.IsValid() && !s.last.Less(a); a = a.Next() {
-			if p.isUsable(a) && available(a) {
+			if p.IsUsable(a) && available(a) {
 				return a
 			}
 		}
@@ -126,30 +136,48 @@ func (p *pool) firstFree(v4 bool, available func(netip.Addr) bool) netip.Addr {
 	return netip.Addr{}
 }
 
-// forService returns the pools that a Service may use, in order of priority. If the Service names a
+// ForService returns the pools that a Service may use, in order of priority. If the Service names a
 // pool, only pools with that name are returned. Otherwise, pools that are restricted to certain
 // Services come before general ones.
-func (p pools) forService(s *corev1.Service) (out []*pool) {
-	for _, one := range p {
-		if name := service.RequestedPool(s); one.retired || name != "" && name != one.name {
+func (l List) ForService(s *corev1.Service) (out []*Pool) {
+	for _, one := range l {
+		if name := service.RequestedPool(s); one.Retired || name != "" && name != one.Name {
 			continue
 		}
-		if one.allowsService == nil || one.allowsService(s) {
+		if one.Allows(s) {
 			out = append(out, one)
 		}
 	}
-	slices.SortStableFunc(out, func(a, b *pool) int { return cmp.Compare(a.priority, b.priority) })
+	slices.SortStableFunc(out, func(a, b *Pool) int { return cmp.Compare(a.priority, b.priority) })
 	return out
 }
 
-// findContaining returns the first pool that the Service may use and that contains a, or nil.
-func (p pools) findContaining(s *corev1.Service, a netip.Addr) *pool {
-	first, _ := slicesx.Find(p.forService(s), func(p *pool) bool { return p.contains(a) })
+// FindContaining returns the first pool that the Service may use and that contains a, or nil.
+func (l List) FindContaining(s *corev1.Service, a netip.Addr) *Pool {
+	first, _ := slicesx.Find(l.ForService(s), func(p *Pool) bool { return p.Contains(a) })
 	return first
 }
 
+// Merged returns copies of the pools that are not retired. Pools with the same name become one.
+func (l List) Merged() List {
+	var merged []*Pool
+	for _, p := range l {
+		same, found := slicesx.Find(merged, func(o *Pool) bool {
+			return o.Namespace == p.Namespace && o.Name == p.Name
+		})
+		switch {
+		case p.Retired:
+		case found:
+			same.ranges = slices.Concat(same.ranges, p.ranges)
+		default:
+			merged = append(merged, new(*p))
+		}
+	}
+	return merged
+}
+
 // overlaps reports whether two pools have an address in common.
-func (p *pool) overlaps(o *pool) bool {
+func (p *Pool) overlaps(o *Pool) bool {
 	return slices.ContainsFunc(p.ranges, func(a addrRange) bool {
 		return slices.ContainsFunc(o.ranges, func(b addrRange) bool {
 			return !a.last.Less(b.first) && !b.last.Less(a.first)
@@ -157,8 +185,8 @@ func (p *pool) overlaps(o *pool) bool {
 	})
 }
 
-// size returns the number of usable addresses of the given IP family, at most math.MaxInt64.
-func (p *pool) size(v4 bool) int64 {
+// Size returns the number of usable addresses of the given IP family, at most math.MaxInt64.
+func (p *Pool) Size(v4 bool) int64 {
 	ranges := slices.SortedFunc(slices.Values(p.ranges), func(a, b addrRange) int { return a.first.Compare(b.first) })
 	total := new(big.Int)
 	var counted netip.Addr // the highest address so far, because ranges can overlap

@@ -1,4 +1,4 @@
-package main
+package pool
 
 import (
 	"cmp"
@@ -13,12 +13,16 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
-// An addressPool holds the fields that this program reads from a MetalLB IPAddressPool.
-type addressPool struct {
+// GroupVersion is the API version in which MetalLB's pools and advertisements are read.
+var GroupVersion = schema.GroupVersion{Group: "metallb.io", Version: "v1beta1"}
+
+// An IPAddressPool holds the fields that this program reads from a MetalLB IPAddressPool.
+type IPAddressPool struct {
 	metav1.ObjectMeta `json:"metadata"`
 	Spec              struct {
 		Addresses         []string
@@ -32,8 +36,8 @@ type addressPool struct {
 	}
 }
 
-// An l2Advertisement holds the fields that this program reads from a MetalLB L2Advertisement.
-type l2Advertisement struct {
+// An L2Advertisement holds the fields that this program reads from a MetalLB L2Advertisement.
+type L2Advertisement struct {
 	metav1.ObjectMeta `json:"metadata"`
 	Spec              struct {
 		IPAddressPools, Interfaces                              []string
@@ -41,15 +45,18 @@ type l2Advertisement struct {
 	}
 }
 
-// An announceScope specifies the nodes, interfaces and Services for which a pool's VIPs are
+// A Scope specifies the nodes, interfaces and Services for which a pool's VIPs are
 // announced.
-type announceScope struct {
+type Scope struct {
 	// An empty interface name means that the VIP's subnet selects the interface.
-	nodes, interfaces []string
+	Nodes, Interfaces []string
 	// The only interfaces on which ARP requests are answered; empty means all.
-	arpInterfaces []string
+	ARPInterfaces []string
 	services      selectors
 }
+
+// Selects reports whether the scope applies to a Service.
+func (s *Scope) Selects(svc *corev1.Service) bool { return s.services.match(svc.Labels, true) }
 
 // selectors is a list of label selectors that are combined with OR.
 type selectors []labels.Selector
@@ -75,13 +82,12 @@ func parseSelectors(lists ...[]metav1.LabelSelector) (out []selectors, err error
 	return out, err
 }
 
-// decodeObjects converts the metadata and spec of each object to T. It ignores decoding errors,
+// Decode converts the metadata and spec of each object to T. It ignores decoding errors,
 // because the API server has already validated the objects against their resource definition.
-func decodeObjects[T any](all []unstructured.Unstructured) []T {
+func Decode[T any](all []unstructured.Unstructured) []T {
 	out := make([]T, len(all))
 	for i, o := range all {
-		// Keep only the metadata that matters here, because the objects are stored (see
-		// savedState).
+		// Keep only the metadata that matters here, because the objects are stored in a Config.
 		meta := metav1.ObjectMeta{
 			Namespace:         o.GetNamespace(),
 			Name:              o.GetName(),
@@ -89,20 +95,20 @@ func decodeObjects[T any](all []unstructured.Unstructured) []T {
 			Labels:            o.GetLabels(),
 			CreationTimestamp: o.GetCreationTimestamp(),
 		}
-		text, _ := json.Marshal(jsonObject{"metadata": meta, "spec": o.Object["spec"]})
+		text, _ := json.Marshal(map[string]any{"metadata": meta, "spec": o.Object["spec"]})
 		_ = json.Unmarshal(text, &out[i])
 	}
 	return out
 }
 
 // toPool converts the IPAddressPool to a pool with the same allocation rules as in MetalLB.
-func (a *addressPool) toPool(namespaces []*corev1.Namespace) (*pool, error) {
+func (a *IPAddressPool) toPool(namespaces []*corev1.Namespace) (*Pool, error) {
 	spans, err := parseRanges(a.Spec.Addresses, false)
-	p := &pool{
-		namespace:     a.Namespace,
-		name:          a.Name,
+	p := &Pool{
+		Namespace:     a.Namespace,
+		Name:          a.Name,
 		ranges:        spans,
-		explicitOnly:  a.Spec.AutoAssign != nil && !*a.Spec.AutoAssign,
+		ExplicitOnly:  a.Spec.AutoAssign != nil && !*a.Spec.AutoAssign,
 		avoidBuggyIPs: a.Spec.AvoidBuggyIPs,
 		priority:      math.MaxInt,
 	}
@@ -131,7 +137,7 @@ func (a *addressPool) toPool(namespaces []*corev1.Namespace) (*pool, error) {
 
 // applyToPools adds the advertisement's scope to each pool that it selects. pools[i] corresponds to
 // specs[i], and nodes is keyed by quorate member name.
-func (a *l2Advertisement) applyToPools(specs []addressPool, pools []*pool, nodes map[string]*corev1.Node) error {
+func (a *L2Advertisement) applyToPools(specs []IPAddressPool, pools []*Pool, nodes map[string]*corev1.Node) error {
 	sels, err := parseSelectors(a.Spec.IPAddressPoolSelectors, a.Spec.NodeSelectors, a.Spec.ServiceSelectors)
 	if name, bad := slicesx.Find(a.Spec.Interfaces, func(d string) bool {
 		return d == "" || len(d) > 15 || strings.ContainsAny(d, "/: \t\n")
@@ -141,31 +147,31 @@ func (a *l2Advertisement) applyToPools(specs []addressPool, pools []*pool, nodes
 	if err != nil {
 		return err
 	}
-	scope := &announceScope{
-		interfaces:    slices.Clone(a.Spec.Interfaces),
-		arpInterfaces: a.Spec.Interfaces,
+	scope := &Scope{
+		Interfaces:    slices.Clone(a.Spec.Interfaces),
+		ARPInterfaces: a.Spec.Interfaces,
 		services:      sels[2],
 	}
 	// Unless exactly one interface is listed, add the empty name, which stands for the interface in
 	// the VIP's subnet. Each node prefers that interface if it has one.
-	if len(scope.interfaces) != 1 {
-		scope.interfaces = append(scope.interfaces, "")
+	if len(scope.Interfaces) != 1 {
+		scope.Interfaces = append(scope.Interfaces, "")
 	}
 	for name, n := range nodes {
 		if sels[1].match(n.Labels, true) {
-			scope.nodes = append(scope.nodes, name)
+			scope.Nodes = append(scope.Nodes, name)
 		}
 	}
 	for i, p := range specs {
 		if a.selects(p) {
-			pools[i].scopes = append(pools[i].scopes, scope)
+			pools[i].Scopes = append(pools[i].Scopes, scope)
 		}
 	}
 	return nil
 }
 
 // selects reports whether the advertisement is valid and applies to the pool.
-func (a *l2Advertisement) selects(p addressPool) bool {
+func (a *L2Advertisement) selects(p IPAddressPool) bool {
 	sels, err := parseSelectors(a.Spec.IPAddressPoolSelectors)
 	if err != nil || p.Namespace != a.Namespace {
 		return false

@@ -1,4 +1,4 @@
-package main
+package pool
 
 import (
 	"cmp"
@@ -14,49 +14,51 @@ import (
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
-// A poolConfig holds the active pools and advertisements: the last valid version of each object.
-type poolConfig struct {
-	Pools          []addressPool     `json:"pools,omitempty"`
-	Advertisements []l2Advertisement `json:"advertisements,omitempty"`
+// A Config holds the active pools and advertisements: the last valid version of each object.
+// The controller stores it as JSON, which other releases read.
+type Config struct {
+	Pools          []IPAddressPool   `json:"pools,omitempty"`
+	Advertisements []L2Advertisement `json:"advertisements,omitempty"`
 	Retired        []retiredPool     `json:"retired,omitempty"`
 }
 
 // A retiredPool is an earlier version of a pool that has since been shrunk or deleted, together
 // with its advertisements. It is kept as long as it has a VIP that is in no current pool.
 type retiredPool struct {
-	Pool           addressPool       `json:"pool"`
-	Advertisements []l2Advertisement `json:"advertisements,omitempty"`
+	Pool           IPAddressPool     `json:"pool"`
+	Advertisements []L2Advertisement `json:"advertisements,omitempty"`
 }
 
 // Reasons of the events on pools and advertisements.
 const (
-	reasonNotApplied  = "NotDone"
-	reasonOutsidePool = "AddressOutsidePool"
+	ReasonNotApplied  = "NotDone"
+	ReasonOutsidePool = "AddressOutsidePool"
 )
 
-func notApplied(kind string, obj metav1.Object, hasValidVersion bool, err error) object.Warning {
+// NotApplied returns the warning for a MetalLB object that is rejected because of err.
+func NotApplied(kind string, obj metav1.Object, hasValidVersion bool, err error) object.Warning {
 	outcome := "This " + kind + " is ignored"
 	if hasValidVersion {
 		outcome = "The last valid version of this " + kind + " remains active"
 	}
-	return object.Warning{Ref: object.Ref(metalLBGroupVersion.String(), kind, obj), Reason: reasonNotApplied,
+	return object.Warning{Ref: object.Ref(GroupVersion.String(), kind, obj), Reason: ReasonNotApplied,
 		Note: fmt.Sprintf("%s: %v", outcome, err)}
 }
 
 func sameObject(a, b metav1.ObjectMeta) bool { return a.Namespace == b.Namespace && a.Name == b.Name }
 
-// update returns the configuration that results from the objects now in the API server, and a
+// Update returns the configuration that results from the objects now in the API server, and a
 // warning for each object that is not fully applied. vips lists the VIPs in use.
-func (c poolConfig) update(
-	pools []addressPool, ads []l2Advertisement, vips []netip.Addr,
-) (next poolConfig, warnings []object.Warning) {
+func (c Config) Update(
+	pools []IPAddressPool, ads []L2Advertisement, vips []netip.Addr,
+) (next Config, warnings []object.Warning) {
 	next.Pools, warnings = acceptPools(c.Pools, pools)
 	for _, a := range ads {
 		if err := a.applyToPools(nil, nil, nil); err != nil {
-			last, found := slicesx.Find(c.Advertisements, func(o l2Advertisement) bool {
+			last, found := slicesx.Find(c.Advertisements, func(o L2Advertisement) bool {
 				return sameObject(o.ObjectMeta, a.ObjectMeta)
 			})
-			warnings = append(warnings, notApplied("L2Advertisement", &a, found, err))
+			warnings = append(warnings, NotApplied("L2Advertisement", &a, found, err))
 			if !found {
 				continue
 			}
@@ -64,7 +66,7 @@ func (c poolConfig) update(
 		}
 		next.Advertisements = append(next.Advertisements, a)
 	}
-	slices.SortFunc(next.Advertisements, func(a, b l2Advertisement) int {
+	slices.SortFunc(next.Advertisements, func(a, b L2Advertisement) int {
 		return object.OlderFirst(a.ObjectMeta, b.ObjectMeta)
 	})
 	return next, append(warnings, next.retirePools(c, vips)...)
@@ -72,21 +74,21 @@ func (c poolConfig) update(
 
 // acceptPools returns the version of each pool that is active, sorted by name. A pool that is
 // invalid, or that overlaps another pool after an edit, keeps its version in previous.
-func acceptPools(previous, pools []addressPool) (accepted []addressPool, warnings []object.Warning) {
-	pools = slices.SortedFunc(slices.Values(pools), func(a, b addressPool) int {
+func acceptPools(previous, pools []IPAddressPool) (accepted []IPAddressPool, warnings []object.Warning) {
+	pools = slices.SortedFunc(slices.Values(pools), func(a, b IPAddressPool) int {
 		return object.OlderFirst(a.ObjectMeta, b.ObjectMeta)
 	})
 	// Start from the new version of every pool, and revert one offender at a time. Edits that are
 	// only valid together, such as moving a range between two pools, are thereby accepted.
 	type candidate struct {
-		spec   addressPool
-		parsed *pool
-		last   *addressPool // the previous version, if any
-		edited bool         // the addresses differ from those of the previous version
+		spec   IPAddressPool
+		parsed *Pool
+		last   *IPAddressPool // the previous version, if any
+		edited bool           // the addresses differ from those of the previous version
 	}
 	var all []*candidate
 	revert := func(c *candidate, err error) {
-		warnings = append(warnings, notApplied("IPAddressPool", &c.spec, c.last != nil, err))
+		warnings = append(warnings, NotApplied("IPAddressPool", &c.spec, c.last != nil, err))
 		c.parsed = nil
 		c.edited = false
 		if c.last != nil {
@@ -96,7 +98,7 @@ func acceptPools(previous, pools []addressPool) (accepted []addressPool, warning
 	}
 	for _, p := range pools {
 		c := &candidate{spec: p, edited: true}
-		isSamePool := func(o addressPool) bool { return sameObject(o.ObjectMeta, p.ObjectMeta) }
+		isSamePool := func(o IPAddressPool) bool { return sameObject(o.ObjectMeta, p.ObjectMeta) }
 		if last, found := slicesx.Find(previous, isSamePool); found {
 			c.last = &last
 			c.edited = !reflect.DeepEqual(last.Spec.Addresses, p.Spec.Addresses)
@@ -127,7 +129,7 @@ func acceptPools(previous, pools []addressPool) (accepted []addressPool, warning
 			accepted = append(accepted, c.spec)
 		}
 	}
-	slices.SortFunc(accepted, func(a, b addressPool) int {
+	slices.SortFunc(accepted, func(a, b IPAddressPool) int {
 		return cmp.Or(cmp.Compare(a.Namespace, b.Namespace), cmp.Compare(a.Name, b.Name))
 	})
 	return accepted, warnings
@@ -135,31 +137,31 @@ func acceptPools(previous, pools []addressPool) (accepted []addressPool, warning
 
 // retirePools keeps those pools of prev that have VIPs which are in no current pool. It returns a
 // warning for each such pool that still exists.
-func (c *poolConfig) retirePools(prev poolConfig, vips []netip.Addr) (warnings []object.Warning) {
+func (c *Config) retirePools(prev Config, vips []netip.Addr) (warnings []object.Warning) {
 	orphans := slices.Clone(vips)
 	for _, p := range c.Pools {
 		parsed, _ := p.toPool(nil)
-		orphans = slices.DeleteFunc(orphans, parsed.contains)
+		orphans = slices.DeleteFunc(orphans, parsed.Contains)
 	}
-	candidates := slicesx.Map(prev.Pools, func(p addressPool) retiredPool {
+	candidates := slicesx.Map(prev.Pools, func(p IPAddressPool) retiredPool {
 		return retiredPool{p, prev.advertisementsFor(p)}
 	})
 	for _, r := range append(candidates, prev.Retired...) {
 		parsed, _ := r.Pool.toPool(nil)
-		stranded := slicesx.Filter(orphans, parsed.contains)
+		stranded := slicesx.Filter(orphans, parsed.Contains)
 		if len(stranded) == 0 {
 			continue
 		}
-		orphans = slices.DeleteFunc(orphans, parsed.contains)
-		current, exists := slicesx.Find(c.Pools, func(p addressPool) bool {
+		orphans = slices.DeleteFunc(orphans, parsed.Contains)
+		current, exists := slicesx.Find(c.Pools, func(p IPAddressPool) bool {
 			return sameObject(p.ObjectMeta, r.Pool.ObjectMeta)
 		})
 		if exists {
 			r.Pool.Labels = current.Labels
-			ref := object.Ref(metalLBGroupVersion.String(), "IPAddressPool", &current)
+			ref := object.Ref(GroupVersion.String(), "IPAddressPool", &current)
 			note := fmt.Sprintf("Addresses that were removed from this pool are still in use by Services, "+
 				"which keep them: %v", stranded)
-			warnings = append(warnings, object.Warning{Ref: ref, Reason: reasonOutsidePool, Note: note})
+			warnings = append(warnings, object.Warning{Ref: ref, Reason: ReasonOutsidePool, Note: note})
 		}
 		// Advertisements are often deleted along with their pool, which must not withdraw the VIPs.
 		if ads := c.advertisementsFor(r.Pool); exists || len(ads) > 0 {
@@ -170,16 +172,16 @@ func (c *poolConfig) retirePools(prev poolConfig, vips []netip.Addr) (warnings [
 	return warnings
 }
 
-func (c *poolConfig) advertisementsFor(p addressPool) []l2Advertisement {
-	return slicesx.Filter(c.Advertisements, func(a l2Advertisement) bool { return a.selects(p) })
+func (c *Config) advertisementsFor(p IPAddressPool) []L2Advertisement {
+	return slicesx.Filter(c.Advertisements, func(a L2Advertisement) bool { return a.selects(p) })
 }
 
-// resolve converts the configuration to pools: first one for each element of c.Pools, then the
+// Resolve converts the configuration to pools: first one for each element of c.Pools, then the
 // retired ones. nodes is keyed by member name.
-func (c *poolConfig) resolve(namespaces []*corev1.Namespace, nodes map[string]*corev1.Node) pools {
+func (c *Config) Resolve(namespaces []*corev1.Namespace, nodes map[string]*corev1.Node) List {
 	// The objects were validated when they were accepted, so the errors are ignored here.
-	convert := func(specs []addressPool, ads []l2Advertisement) []*pool {
-		out := slicesx.Map(specs, func(p addressPool) *pool {
+	convert := func(specs []IPAddressPool, ads []L2Advertisement) []*Pool {
+		out := slicesx.Map(specs, func(p IPAddressPool) *Pool {
 			parsed, _ := p.toPool(namespaces)
 			return parsed
 		})
@@ -190,8 +192,8 @@ func (c *poolConfig) resolve(namespaces []*corev1.Namespace, nodes map[string]*c
 	}
 	out := convert(c.Pools, c.Advertisements)
 	for _, r := range c.Retired {
-		p := convert([]addressPool{r.Pool}, r.Advertisements)[0]
-		p.retired = true
+		p := convert([]IPAddressPool{r.Pool}, r.Advertisements)[0]
+		p.Retired = true
 		out = append(out, p)
 	}
 	return out
