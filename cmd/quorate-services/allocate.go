@@ -86,7 +86,8 @@ func (pl *plan) checkExternalIPs(s *corev1.Service, a netip.Addr) string {
 		if port, found := commonPort(s, o); found {
 			return fmt.Sprintf("%s, which also uses port %d in spec.ports", use, port)
 		}
-		related := s.Namespace == o.Namespace || service.SharingKey(s) != "" && service.SharingKey(s) == service.SharingKey(o)
+		key := service.SharingKey(s)
+		related := s.Namespace == o.Namespace || key != "" && key == service.SharingKey(o)
 		agreed := related && slices.Contains(service.RequestedAddrs(s), a)
 		if !agreed && pl.claimsByAddr[a] == nil {
 			return use + sharingHint
@@ -174,11 +175,14 @@ func (pl *plan) firstAvailable(c *claim, p *pool.Pool, v4 bool) netip.Addr {
 // explainNoAddress returns why no pool has an address of one family for a Service.
 func (pl *plan) explainNoAddress(s *corev1.Service, v4 bool) string {
 	name := service.RequestedPool(s)
-	visible := slices.ContainsFunc(pl.pools, func(p *pool.Pool) bool { return !p.Retired && (name == "" || p.Name == name) })
+	visible := slices.ContainsFunc(pl.pools, func(p *pool.Pool) bool {
+		return !p.Retired && (name == "" || p.Name == name)
+	})
 	allowed := pl.pools.ForService(s)
 	switch {
 	case !visible && name != "":
-		return fmt.Sprintf("the controller sees no pool %.253q: correct %s; %s", name, service.PoolField(s), poolSourcesHint)
+		return fmt.Sprintf("the controller sees no pool %.253q: correct %s; %s",
+			name, service.PoolField(s), poolSourcesHint)
 	case !visible:
 		return "the controller sees no pool: create an IPAddressPool or set --pool; " + poolSourcesHint
 	case len(allowed) == 0:

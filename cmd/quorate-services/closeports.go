@@ -22,7 +22,7 @@ import (
 )
 
 const (
-	// An instance confirms a firewall.CloseRequest by writing the request's ID to the ConfigMap with the
+	// An instance confirms a CloseRequest by writing the request's ID to the ConfigMap with the
 	// saved state. The key is this prefix and the name of the instance's member.
 	confirmationPrefix = "closed."
 
@@ -30,7 +30,7 @@ const (
 	confirmationPollInterval = 10 * time.Millisecond // of the informer's cache
 )
 
-// A lateMember is a member whose instance has not confirmed the latest firewall.CloseRequest in time.
+// A lateMember is a member whose instance has not confirmed the latest CloseRequest in time.
 type lateMember struct {
 	confirmed string              // the ID that the instance had confirmed by then
 	vips      map[netip.Addr]bool // the VIPs whose ports may be open on the member
@@ -51,7 +51,7 @@ func (c *stateCache) arpInterfaces() map[netip.Addr][]string {
 	return byVIP
 }
 
-// updateFirewall updates this host's firewall, confirms the latest firewall.CloseRequest, and publishes the
+// updateFirewall updates this host's firewall, confirms the latest CloseRequest, and publishes the
 // port conflicts on this host.
 func (c *controller) updateFirewall(ctx context.Context, st nodestatus.Status) error {
 	c.watchedState.refresh(c.stateConfigMap)
@@ -166,7 +166,9 @@ func (c *controller) awaitConfirmations(ctx context.Context, st nodestatus.Statu
 	}
 	for {
 		c.watchedState.refresh(c.stateConfigMap)
-		missing = slicesx.Filter(missing, func(m string) bool { return c.watchedState.confirmedBy(m) != c.state.Close.ID })
+		missing = slicesx.Filter(missing, func(m string) bool {
+			return c.watchedState.confirmedBy(m) != c.state.Close.ID
+		})
 		if ctx.Err() != nil || !slices.ContainsFunc(missing, isExpected) {
 			return missing
 		}

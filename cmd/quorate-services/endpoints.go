@@ -196,7 +196,9 @@ func (pl *plan) rankTargets(g *group, nodes []string, load map[string]int) []str
 	}
 	endpoints := pl.endpointsOf(g)
 	current := slicesx.Filter(nodes, func(n string) bool { return !endpoints.outdated[n] })
-	lastResort := slicesx.Filter(nodes, func(n string) bool { return endpoints.outdated[n] && !endpoints.mustWait(n, g.owner) })
+	lastResort := slicesx.Filter(nodes, func(n string) bool {
+		return endpoints.outdated[n] && !endpoints.mustWait(n, g.owner)
+	})
 	return append(current, lastResort...)
 }
 

@@ -334,7 +334,8 @@ func (f *fixture) expectNow(s *corev1.Service, want string) {
 	if c == nil {
 		c = &metav1.Condition{}
 	}
-	summary := fmt.Sprint(service.PublishedAddrs(s), " ", f.cluster.owners[f.group(s).Name], " ", c.Status, " ", c.Reason)
+	summary := fmt.Sprint(service.PublishedAddrs(s), " ", f.cluster.owners[f.group(s).Name],
+		" ", c.Status, " ", c.Reason)
 	got := strings.Join(strings.Fields(summary), " ")
 	if got != want {
 		f.t.Errorf("Service %s: VIPs, owner and condition = %q (message %q), want %q", s.Name, got, c.Message, want)

@@ -169,7 +169,8 @@ func (pl *plan) scopesFor(c *claim, a netip.Addr) []*pool.Scope {
 	if p == nil {
 		p, _ = slicesx.Find(pl.pools, func(p *pool.Pool) bool { return p.Contains(a) })
 		if slices.Contains(c.addrs, a) {
-			c.setWarning(pool.ReasonOutsidePool, "VIP %s %s. The Service keeps it until it requests another address or pool",
+			c.setWarning(pool.ReasonOutsidePool,
+				"VIP %s %s. The Service keeps it until it requests another address or pool",
 				a, pl.checkPool(c.svc, a))
 		}
 	}

@@ -96,7 +96,7 @@ func (k *kubeAPI) fetchBackends(ctx context.Context, cached firewall.Backends) (
 	return firewall.FetchBackends(ctx, k.kube.DiscoveryV1(), cached)
 }
 
-// guardIdlePorts runs an firewall.IdleGuard until ctx is canceled. It is independent of the reconcile
+// guardIdlePorts runs an IdleGuard until ctx is canceled. It is independent of the reconcile
 // passes, because a slow pass must not delay the first connections to a new endpoint.
 func (c *controller) guardIdlePorts(ctx context.Context) {
 	// Only the node that holds a VIP guards it, or one idle Service would make every node poll the API server.

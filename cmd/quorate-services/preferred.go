@@ -66,7 +66,9 @@ func (pl *plan) preferredMember(g *group) string {
 	if len(claims) == 0 {
 		return ""
 	}
-	oldest := slices.MinFunc(claims, func(a, b *claim) int { return object.OlderFirst(a.svc.ObjectMeta, b.svc.ObjectMeta) })
+	oldest := slices.MinFunc(claims, func(a, b *claim) int {
+		return object.OlderFirst(a.svc.ObjectMeta, b.svc.ObjectMeta)
+	})
 	member, found := slicesx.Find(pl.members, func(m string) bool { return pl.nodeName(m) == preference(oldest) })
 	obstacle := "no Node of that name runs quorate"
 	if found {

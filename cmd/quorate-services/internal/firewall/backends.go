@@ -100,7 +100,9 @@ type FetchFunc func(ctx context.Context, cached Backends) (Backends, error)
 
 // FetchBackends asks the API server for the current endpoints of the given backends. An informer
 // cannot tell whether its cache is current: after an outage it can lag kube-proxy's by a minute.
-func FetchBackends(ctx context.Context, client typeddiscoveryv1.EndpointSlicesGetter, cached Backends) (Backends, error) {
+func FetchBackends(
+	ctx context.Context, client typeddiscoveryv1.EndpointSlicesGetter, cached Backends,
+) (Backends, error) {
 	ctx, cancel := context.WithTimeout(ctx, sliceListTimeout)
 	defer cancel()
 	vips := map[netip.Addr]bool{}

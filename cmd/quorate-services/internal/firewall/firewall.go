@@ -180,55 +180,55 @@ func NewTables() *Tables {
 // Sync closes all ports at the VIPs but those of their Services, and confines ARP for the VIPs to
 // the interfaces that their advertisements name. It also undoes any change that another program has
 // made to the tables, as a reload of the host's firewall does.
-func (f *Tables) Sync(in Input) error {
-	if err := f.syncPorts(in); err != nil {
+func (t *Tables) Sync(in Input) error {
+	if err := t.syncPorts(in); err != nil {
 		return fmt.Errorf("cannot filter the ports at the VIPs with nftables table inet %s: %w", tableName, err)
 	}
-	return f.syncARP(in.ARPInterfaces)
+	return t.syncARP(in.ARPInterfaces)
 }
 
-func (f *Tables) syncPorts(in Input) (err error) {
-	if !f.rulesRead {
-		if f.rules, err = readPortRules(f.portTable); err != nil {
+func (t *Tables) syncPorts(in Input) (err error) {
+	if !t.rulesRead {
+		if t.rules, err = readPortRules(t.portTable); err != nil {
 			return fmt.Errorf("read the table: %w", err)
 		}
-		f.rulesRead = true
+		t.rulesRead = true
 	}
-	next, err := in.nextRules(f.rules, hostAddrs)
+	next, err := in.nextRules(t.rules, hostAddrs)
 	if err != nil {
 		return err
 	}
-	basic := f.basic && next.equal(f.rules) // try the full rules again with every change
-	err = f.portTable.Sync(next.content(basic))
+	basic := t.basic && next.equal(t.rules) // try the full rules again with every change
+	err = t.portTable.Sync(next.content(basic))
 	if errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.ENOENT) {
 		basic = true
-		err = f.portTable.Set(next.content(basic))
+		err = t.portTable.Set(next.content(basic))
 	}
 	if err != nil {
 		return fmt.Errorf("write the table: %w", err)
 	}
-	if basic && !f.basic {
+	if basic && !t.basic {
 		slog.Warn("the kernel lacks nft_fib_inet or cannot reject packets before routing; " +
 			"connections to closed ports at the VIPs will time out instead of being refused")
 	}
-	f.basic = basic
-	f.rules = next
+	t.basic = basic
+	t.rules = next
 	return nil
 }
 
-func (f *Tables) syncARP(interfaces map[netip.Addr][]string) error {
+func (t *Tables) syncARP(interfaces map[netip.Addr][]string) error {
 	if interfaces != nil {
-		f.confined = map[netip.Addr][]string{}
-		for _, a := range f.rules.vips {
+		t.confined = map[netip.Addr][]string{}
+		for _, a := range t.rules.vips {
 			if allowed := interfaces[a]; a.Is4() && len(allowed) > 0 {
-				f.confined[a] = allowed
+				t.confined[a] = allowed
 			}
 		}
 	}
-	if f.confined == nil {
+	if t.confined == nil {
 		return nil
 	}
-	if err := f.arpTable.Sync(arpContent(f.confined)); err != nil {
+	if err := t.arpTable.Sync(arpContent(t.confined)); err != nil {
 		return fmt.Errorf("cannot confine the VIPs to their interfaces: write nftables table arp %s: %w",
 			tableName, err)
 	}
