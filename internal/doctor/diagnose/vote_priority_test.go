@@ -6,6 +6,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/util/slicesx"
 	"github.com/quorate/quorate/internal/votes"
 )
 
@@ -57,7 +58,7 @@ func checkSafeToPowerOff(t *testing.T, s nodestatus.Status) {
 		t.Fatalf("WaitReason() for %+v is empty, want it to wait for the vote of node %d", s.Members, i+1)
 	}
 	keepsRunning := func(m nodestatus.MemberStatus) bool { return m.Alive && !mayLeave(m) }
-	left := len(slices.DeleteFunc(s.AllVoters(), func(m nodestatus.MemberStatus) bool { return !keepsRunning(m) }))
+	left := len(slicesx.Filter(s.AllVoters(), keepsRunning))
 	if slices.ContainsFunc(s.Members, keepsRunning) && 2*left <= len(s.AllVoters()) {
 		t.Fatalf("WaitReason() for %+v is empty, want a reason: the %d voters that keep running are no majority",
 			s.Members, left)

@@ -97,7 +97,7 @@ func (in *installation) awaitStalledRollback() {
 		return strings.Contains(log, "written by a newer version")
 	})
 	in.await("the other nodes have a quorum", func() bool {
-		running := slices.DeleteFunc(slices.Clone(in.nodes), func(n *kubeNode) bool { return !n.status().Quorum })
+		running := slicesx.Filter(in.nodes, func(n *kubeNode) bool { return n.status().Quorum })
 		return len(running) == len(in.nodes)-1
 	})
 	in.await("the Service responds", in.isServed)
