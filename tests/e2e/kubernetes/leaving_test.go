@@ -66,7 +66,7 @@ func TestNarrowSevenNodesToOne(t *testing.T) {
 	in.run("kubectl", "label", "node", staying.name, "ingress=yes")
 	in.run(helmArgs("upgrade", poolArgs, "--set=nodeSelector.ingress=yes")...)
 	in.awaitOnly(staying)
-	in.awaitPods()
+	in.awaitPods(stepTimeout)
 	in.quorate("status", "--wait", "2m")
 	in.await("the Service responds after the rollout", in.isServed)
 	for _, n := range in.nodes {
@@ -75,7 +75,7 @@ func TestNarrowSevenNodesToOne(t *testing.T) {
 		}
 	}
 	in.run("kubectl", "-n", "quorate", "rollout", "restart", "daemonset/quorate")
-	in.awaitPods()
+	in.awaitPods(stepTimeout)
 	in.quorate("status", "--wait", "2m")
 
 	in.run(helmArgs("upgrade", poolArgs)...)

@@ -58,7 +58,7 @@ func TestUpgradeFromD55a7e5c(t *testing.T) {
 	in.quorate("status", "--wait", "2m")
 	in.awaitVoters(in.nodes...)
 	in.run(upgrade...)
-	in.awaitPods()
+	in.awaitPods(stepTimeout)
 	in.awaitVoters(in.nodes[0])
 	in.checkNewServiceGetsVIP()
 	in.run("kubectl", "uncordon", "n2", "n3")
@@ -72,7 +72,7 @@ func TestUpgradeFromD55a7e5c(t *testing.T) {
 
 	in.shrinkTo(1)
 	in.run("kubectl", "-n", "quorate", "rollout", "restart", "daemonset/quorate")
-	in.awaitPods()
+	in.awaitPods(stepTimeout)
 	in.quorate("status", "--wait", "2m")
 	in.await("the Service responds after the restart", in.isServed)
 }
@@ -120,7 +120,7 @@ func (in *installation) cordonLeader() {
 	in.await("the cordoned leader has no vote", isDemoted)
 	in.run("kubectl", "-n", "quorate", "delete", "pod", "--field-selector=spec.nodeName="+leader.name)
 	in.await("its new daemon has no vote", isDemoted)
-	in.awaitPods()
+	in.awaitPods(stepTimeout)
 	in.run("kubectl", "uncordon", leader.name)
 	in.awaitHealthy()
 }
