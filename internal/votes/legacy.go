@@ -9,7 +9,7 @@ import (
 // can elect a leader of an earlier release, which would undo any other choice. With
 // feature.SingleVoter, a node of low priority is not the second of two voters.
 
-// legacyAllowsLowVoter stands in for allowsLowVoter.
+// legacyAllowsLowVoter implements allowsLowVoter for earlier format versions.
 func (c Cluster) legacyAllowsLowVoter() bool {
 	if !feature.SingleVoter.In(c.Level) {
 		return true
@@ -17,7 +17,7 @@ func (c Cluster) legacyAllowsLowVoter() bool {
 	return c.count(isUsableVoter) != 1 && !c.prefersSingleVoter()
 }
 
-// legacyFindDemotion stands in for findDemotionForMajority.
+// legacyFindDemotion implements findDemotionForMajority for earlier format versions.
 func (c Cluster) legacyFindDemotion() int {
 	if !feature.SingleVoter.In(c.Level) || c.count(isVoter) != 2 || !c.prefersSingleVoter() {
 		return -1

@@ -215,7 +215,7 @@ func hasPriority(p fsm.VotePriority) func(Node) bool {
 // canTakeOver reports whether n could be the last voter.
 func canTakeOver(n Node) bool { return isUsable(n) && n.Ready && !n.Witness }
 
-// isUsable reports whether the cluster can go on using n as a voter, if only for lack of others.
+// isUsable reports whether the cluster can continue to use n as a voter, if only for lack of others.
 func isUsable(n Node) bool { return !n.Removed && n.Priority != fsm.VoteNone }
 
 // isStaying reports whether n is expected to keep running. A witness always is.
