@@ -71,6 +71,10 @@ func TestUpgradeFromD55a7e5c(t *testing.T) {
 	in.awaitRollout()
 
 	in.shrinkTo(1)
+	// kubectl exec can select the pod of a deleted node until Kubernetes has removed that pod.
+	in.await("the pods of the deleted nodes are gone", func() bool {
+		return in.run("kubectl", "-n", "quorate", "get", "pods", "-o", "name", "--field-selector=spec.nodeName!=n1") == ""
+	})
 	in.run("kubectl", "-n", "quorate", "rollout", "restart", "daemonset/quorate")
 	in.awaitPods(stepTimeout)
 	in.quorate("status", "--wait", "2m")
