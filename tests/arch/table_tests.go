@@ -83,6 +83,11 @@ var testPackages = []packageSpec{
 		purpose: "records the assignments and fence writes of a simulated run",
 	},
 	{
+		path:    "tests/sim/misses",
+		layer:   layerTests,
+		purpose: "decides whether the missed targets of simulated runs fail a test",
+	},
+	{
 		path:    "tests/sim/model",
 		layer:   layerTests,
 		purpose: "a Spin model of the lease protocol",

@@ -198,8 +198,8 @@ func (o *availabilityOracle) compare(layout NetworkLayout, one, two episodeResul
 		case with.start.leader < 0 || with.start != without.start:
 			skipped = append(skipped, g.name)
 		case got > without.total+secondNetworkMargin:
-			o.reportGroupf(g, "down for %v with %v after [%v], want at most %v more than the %v with one network",
-				got, layout, &two.played[0].faults, secondNetworkMargin, without.total)
+			o.missf("%s: down for %v with %v after [%v], want at most %v more than the %v with one network; lease %v",
+				o.describeGroup(g), got, layout, &two.played[0].faults, secondNetworkMargin, without.total, o.env.Leases[0])
 		}
 	}
 	return skipped

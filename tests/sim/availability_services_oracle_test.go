@@ -28,6 +28,8 @@ type serviceOracle struct {
 	quietAt time.Duration
 	// splitFor is how long the groups that are together have avoidably been apart in the current state.
 	splitFor time.Duration
+	// isOverdue means that a bound was exceeded at the last step.
+	isOverdue bool
 }
 
 // A watchedService is a group, the true state of its service, and what the oracle has observed.
@@ -160,9 +162,9 @@ func (o *serviceOracle) disturb() {
 	}
 }
 
-// pass lets the current state last for d.
+// pass lets the current state last for d, and then for as long as a bound is exceeded.
 func (o *serviceOracle) pass(d time.Duration) {
-	for end := o.now + d; o.now < end && !o.hasFailed(); {
+	for end := o.now + d; (o.now < end || o.isOverdue) && !o.hasFailed(); {
 		o.step()
 	}
 }
@@ -179,6 +181,7 @@ func (o *serviceOracle) judge() {
 // step advances the world, and reports whether everything is as good as the faults allow.
 func (o *serviceOracle) step() bool {
 	o.Run(serviceStep)
+	o.isOverdue = false
 	isRestarting := func(h *host) bool { return !o.poweredOff[h.i] && !isUp(h) }
 	isGood := !slices.ContainsFunc(o.hosts, isRestarting) || !o.hasQuorum()
 	if !isGood || !o.hasQuorum() {
@@ -214,6 +217,16 @@ func (o *serviceOracle) trackHolder(g *watchedService) {
 	}
 }
 
+// overduef records that a bound is exceeded. That is a miss at first, and a violation if it lasts.
+func (o *serviceOracle) overduef(excess time.Duration, format string, args ...any) {
+	o.isOverdue = true
+	if excess > healTime {
+		o.lastingf(format, args...)
+	} else {
+		o.missf(format, args...)
+	}
+}
+
 // checkService checks property 5, and reports whether the service works or cannot. A service that is
 // about to crash again does not count as working.
 func (o *serviceOracle) checkService(g *watchedService) bool {
@@ -226,7 +239,8 @@ func (o *serviceOracle) checkService(g *watchedService) bool {
 	}
 	g.downFor += serviceStep
 	if limit := o.downtimeLimit(g); g.downFor > limit {
-		o.violatef("group %s: no service has worked behind the VIP for %v since %v, want it started, for example on n%d",
+		o.overduef(g.downFor-limit,
+			"group %s: no service has worked behind the VIP for %v since %v, want it started, for example on n%d",
 			g.Name, limit, o.began, h.i+1)
 	}
 	return false
@@ -253,7 +267,8 @@ func (o *serviceOracle) checkTogether() bool {
 			where = append(where, fmt.Sprintf("%s on n%d", g.Name, g.holder.i+1))
 		}
 	}
-	o.violatef("groups that are together have been apart for %v since %v (%q), want them on one host, such as n%d",
+	o.overduef(o.splitFor-limit,
+		"groups that are together have been apart for %v since %v (%q), want them on one host, such as n%d",
 		limit, o.began, where, h.i+1)
 	return false
 }

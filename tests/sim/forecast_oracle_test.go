@@ -37,6 +37,11 @@ type prediction struct {
 	nodestatus.Outcome
 }
 
+// isPromise reports whether the prediction is that another host takes over.
+func (p prediction) isPromise() bool {
+	return p.Result != nodestatus.ResultUnknown && p.Result != nodestatus.ResultDown
+}
+
 // A trial follows one group after its owner has gone.
 type trial struct {
 	groupSetup
@@ -72,6 +77,36 @@ func (o *forecastOracle) check(g groupSetup, graceful bool) {
 	} else {
 		owner.kill()
 	}
+	o.awaitSuccessors(trials, owner)
+	var missed []*trial
+	for _, t := range trials {
+		if text := o.compare(t, owner, graceful, o.contradiction); text != "" {
+			o.missf("%s", text)
+			missed = append(missed, t)
+		}
+	}
+	if len(missed) > 0 {
+		o.checkHealing(missed, owner, graceful)
+	}
+}
+
+// checkHealing requires that after healTime, some host serves each group as well as the forecast promised.
+func (o *forecastOracle) checkHealing(trials []*trial, owner *host, graceful bool) {
+	o.run(healTime)
+	for _, t := range trials {
+		t.successor = nil
+		t.holder = nil
+	}
+	o.awaitSuccessors(trials, owner)
+	for _, t := range trials {
+		if text := o.compare(t, owner, graceful, o.brokenPromise); text != "" {
+			o.lastingf("%s", text)
+		}
+	}
+}
+
+// awaitSuccessors observes the groups until each has a successor, or the bound of a failover has passed.
+func (o *forecastOracle) awaitSuccessors(trials []*trial, owner *host) {
 	lease := o.env.Leases[0]
 	limit := core.ReassignTimeout + timing.CompoundFailover(lease, 0) + lease
 	for end := o.now + limit; o.now < end && !o.allKept(trials); {
@@ -79,9 +114,6 @@ func (o *forecastOracle) check(g groupSetup, graceful bool) {
 		for _, t := range trials {
 			t.observe(o.Holder(t.addr), owner, o.now, lease)
 		}
-	}
-	for _, t := range trials {
-		o.compare(t, owner, graceful)
 	}
 }
 
@@ -136,32 +168,41 @@ func (o *forecastOracle) allKept(trials []*trial) bool {
 	return !slices.ContainsFunc(trials, func(t *trial) bool { return t.successor == nil || !o.pingVIP(t.link, t.addr) })
 }
 
-func (o *forecastOracle) compare(t *trial, owner *host, graceful bool) {
+// compare describes the first prediction to which judge objects, or returns "" if there is none.
+func (o *forecastOracle) compare(t *trial, owner *host, graceful bool, judge func(*trial, prediction) string) string {
 	for _, p := range t.predictions {
-		if actual := o.contradiction(t, p); actual != "" {
-			o.violatef("n%d predicted that if n%d goes (graceful: %t), for group %s %q, but %s; lease %v; %s",
+		if actual := judge(t, p); actual != "" {
+			return fmt.Sprintf("n%d predicted that if n%d goes (graceful: %t), for group %s %q, but %s; lease %v; %s",
 				p.by.i+1, owner.i+1, graceful, t.name, p.Describe(), actual, o.env.Leases[0], o.describe)
-			return
 		}
 	}
+	return ""
 }
 
 // contradiction returns what has happened if that contradicts the prediction p, and otherwise "".
 func (o *forecastOracle) contradiction(t *trial, p prediction) string {
 	switch {
-	case p.Result == nodestatus.ResultUnknown && o.hasFaults:
-		return ""
-	case p.Result == nodestatus.ResultUnknown:
+	case p.Result == nodestatus.ResultUnknown && !o.hasFaults:
 		return "the cluster has no faults"
-	case p.Result == nodestatus.ResultDown && !o.isServed(t):
+	case p.Result == nodestatus.ResultDown && o.isServed(t), p.isPromise() && o.hasOtherSuccessor(t, p):
+		return t.successor.node.Name + " took over"
+	}
+	return o.brokenPromise(t, p)
+}
+
+// hasOtherSuccessor reports whether a host that p does not name has taken over without a known reason.
+func (o *forecastOracle) hasOtherSuccessor(t *trial, p prediction) bool {
+	return t.successor != nil && !slices.Contains(p.Successors, t.successor.node.Name) && !o.hasLostLastPeer(t, p)
+}
+
+// brokenPromise returns what has happened if the client is worse off than p promised, and otherwise "".
+func (o *forecastOracle) brokenPromise(t *trial, p prediction) string {
+	switch {
+	case !p.isPromise():
 		return ""
 	case t.successor == nil:
 		return "the VIP stayed down"
-	case p.Result != nodestatus.ResultDown && o.hasLostLastPeer(t, p):
-		return ""
-	case p.Result == nodestatus.ResultDown, !slices.Contains(p.Successors, t.successor.node.Name):
-		return t.successor.node.Name + " took over"
-	case p.Result == nodestatus.ResultUnhealthy:
+	case p.Result == nodestatus.ResultUnhealthy || o.hasLostLastPeer(t, p):
 		return ""
 	case t.successor.checkFails:
 		return t.successor.node.Name + " fails its health check"

@@ -27,7 +27,7 @@ func TestForecastOracleRejectsPlacementAlone(t *testing.T) {
 	missing := map[string]bool{"the VIP stayed down": true, "fails its health check": true}
 	const maxSeeds = 300
 	for seed := uint64(0); seed < maxSeeds && len(missing) > 0; seed++ {
-		failure := runForecast(t, seed, false, placementAloneStatus).Failure()
+		failure := runForecast(t, seed, false, placementAloneStatus).violation()
 		maps.DeleteFunc(missing, func(text string, _ bool) bool { return strings.Contains(failure, text) })
 	}
 	if len(missing) > 0 {

@@ -55,9 +55,6 @@ func RunWithHooks(seed uint64, trace bool) *Chaos {
 	}
 	r.heal()
 	r.awaitSettledWithin(hookSettleTimeout)
-	if r.Unsettled != "" && len(r.monitor.violations) == 0 {
-		r.violatef("the services did not settle within %v after the faults ended: %s", hookSettleTimeout, r.Unsettled)
-	}
 	return r.Chaos
 }
 

@@ -14,16 +14,18 @@ import (
 )
 
 // A safetyMonitor is an omniscient observer of all kernels and network links in true time. It
-// collects safety violations, outages and the trace.
+// collects violations, misses, outages and the trace.
 type safetyMonitor struct {
 	tracing    bool // record a trace
 	brief      bool // omit repetitive lines from the trace
 	trace      []string
 	violations []string
-	claims     int // number of announcements and adverts that left a host
-	elections  int // number of elections that were won
-	handovers  int // how many of those the previous leader had requested
-	inherited  int // number of VIPs that a process inherited from its previous run
+	firstMiss  string          // with its time, or empty
+	missed     map[string]bool // the messages of all misses
+	claims     int             // number of announcements and adverts that left a host
+	elections  int             // number of elections that were won
+	handovers  int             // how many of those the previous leader had requested
+	inherited  int             // number of VIPs that a process inherited from its previous run
 	// For the first VIP only: the true time until which it is served if nothing changes, and the
 	// duration of each outage so far.
 	servedUntil time.Duration
@@ -66,7 +68,8 @@ func (w *World) traceFence(h *host, addr netip.Addr, until election.Instant) {
 	}
 }
 
-// violatef records a safety violation, unless one with the same message is already recorded.
+// violatef records a violation of safety or of another property that every run must have, unless one
+// with the same message is already recorded.
 func (w *World) violatef(format string, args ...any) {
 	msg := fmt.Sprintf(format, args...)
 	if slices.ContainsFunc(w.monitor.violations,

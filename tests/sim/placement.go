@@ -85,7 +85,7 @@ func runPlacement(seed uint64, hold, trace bool) *Chaos {
 	}
 	pr.heal()
 	c.awaitSettledWithin(placementSettleTimeout)
-	if c.Failure() == "" {
+	if c.violation() == "" {
 		pr.checkConvergence()
 	}
 	return c

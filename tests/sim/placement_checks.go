@@ -142,7 +142,7 @@ func (pr *placementRun) checkConvergence() {
 	pr.Run(max(0, pr.healedAt+convergeTimeout-pr.now))
 	for _, name := range slices.Sorted(maps.Keys(pr.moves)) {
 		if n := pr.moves[name]; n > maxMovesAfterHeal {
-			pr.violatef("group %s changed its owner %d times after the faults ended, want at most %d",
+			pr.missf("group %s changed its owner %d times after the faults ended, want at most %d",
 				name, n, maxMovesAfterHeal)
 		}
 	}

@@ -33,7 +33,7 @@ func TestTwoNetworksAvailability(t *testing.T) {
 			}
 			f.networks[r.IntN(2)] = networkFault{}
 			for range 1 + r.IntN(2) {
-				f.networks[r.IntN(2)] = randomNetworkFault(r, numVoters, s.lease)
+				f.networks[r.IntN(2)] = randomNetworkFault(r, numVoters, s.lease).withinLimits(s.lease)
 			}
 		}
 		return s.run(t, seed, trace, func(o *availabilityOracle) {
@@ -47,6 +47,15 @@ func TestTwoNetworksAvailability(t *testing.T) {
 			}
 		})
 	})
+}
+
+// withinLimits returns f with a delay that the manual allows: a round trip must take less than a quarter
+// of the lease. The tests of safety, and those in which the other network works, keep the longer delays.
+func (f networkFault) withinLimits(lease time.Duration) networkFault {
+	if f.kind == networkSlow {
+		f.duration = min(f.duration, lease/9)
+	}
+	return f
 }
 
 // A redundantCluster has two networks, and its leader, its owner and a majority are on both.
@@ -133,7 +142,7 @@ func (c redundantCluster) wantUnnoticed(path pathstate.Path, f networkFault, d t
 	c.setNetworkFault(path, f)
 	c.Run(d)
 	if got := summarize(); got != want {
-		c.violatef("the %v network is %v, lease %v: cluster = %+v, want still %+v", path, f, c.lease, got, want)
+		c.wantHealing(nil, "the %v network is %v, lease %v: cluster = %+v, want still %+v", path, f, c.lease, got, want)
 	}
 }
 
@@ -169,7 +178,7 @@ func (c redundantCluster) wantReplaced(limit time.Duration, fault func(owner *ho
 	fault(owner)
 	c.Run(limit)
 	if h := c.Holder(0); h == nil || h == owner {
-		c.violatef("n%d has no successor after %v, want one; lease %v; networks %v",
+		c.wantHealing(owner, "n%d has no successor after %v, want one; lease %v; networks %v",
 			owner.i+1, limit, c.lease, c.net.faults)
 	}
 }

@@ -1,0 +1,146 @@
+package sim
+
+import (
+	"cmp"
+	"flag"
+	"fmt"
+	"os"
+	"runtime"
+	"runtime/debug"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/quorate/quorate/tests/sim/misses"
+	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/tier"
+)
+
+// The default numbers of seeds in the two test tiers. Both tiers add the seeds in
+// mutants/testdata/seeds.txt. make seeds asks for far more.
+const (
+	shortSeeds = 48
+	longSeeds  = 480
+)
+
+var (
+	chaosSeeds = flag.Int("seeds", 0,
+		"number of runs of TestChaos, from which the other tests derive theirs; 0 for the default of the tier")
+	chaosFirst  = flag.Uint64("first", 0, "seed of the first run")
+	chaosSeed   = flag.Int64("seed", -1, "run only this seed, and print its trace")
+	allowMisses = flag.Bool("allow-misses", false, "tolerate misses in a few runs of each test, as make seeds does")
+)
+
+// numSeeds returns the number of runs of TestChaos.
+func numSeeds() int { return cmp.Or(*chaosSeeds, tier.Size(shortSeeds, longSeeds)) }
+
+// scaledRuns returns how many of its n runs a slow test makes: a twentieth in the short tier, a
+// fifth in the long tier, and all if -seeds asks for more than the long tier has.
+func scaledRuns(n int) int {
+	if numSeeds() > longSeeds {
+		return n
+	}
+	return tier.Size((n+19)/20, (n+4)/5)
+}
+
+// manyRuns calls run for each seed, in parallel, and reports every run that fails.
+func manyRuns(t *testing.T, runs int, run func(seed uint64, trace bool) *Chaos) {
+	if *chaosSeed >= 0 {
+		c := run(uint64(*chaosSeed), true)
+		c.saveDecisions(t, uint64(*chaosSeed))
+		for _, line := range c.Trace() {
+			t.Log(line)
+		}
+		if failure := c.Failure(); failure != "" {
+			t.Fatal(failure)
+		}
+		return
+	}
+	seeds := make([]uint64, runs)
+	for i := range seeds {
+		seeds[i] = *chaosFirst + uint64(i)
+	}
+	if *chaosSeeds == 0 {
+		seeds = append(seeds, recordedSeeds(t, uint64(runs))...)
+	}
+	reportRuns(t, runInParallel(t, seeds, run), *allowMisses)
+}
+
+// A runResult is what manyRuns retains of a run.
+type runResult struct {
+	seed            uint64
+	violation, miss string
+	settleTime      time.Duration
+}
+
+func runInParallel(t *testing.T, seeds []uint64, run func(seed uint64, trace bool) *Chaos) []runResult {
+	defer debug.SetGCPercent(debug.SetGCPercent(800)) // runs allocate a lot and retain nothing
+	results := make([]runResult, len(seeds))
+	var next atomic.Uint64
+	var all sync.WaitGroup
+	for range runtime.GOMAXPROCS(0) {
+		all.Go(func() {
+			for i := next.Add(1) - 1; i < uint64(len(seeds)); i = next.Add(1) - 1 {
+				c := run(seeds[i], false)
+				c.saveDecisions(t, seeds[i])
+				results[i] = runResult{seeds[i], c.violation(), c.monitor.firstMiss, c.SettleTime}
+			}
+		})
+	}
+	all.Wait()
+	return results
+}
+
+// reportRuns fails the test for each violation. It does the same for each miss, unless allowMisses is
+// set and the misses are rare.
+func reportRuns(t testing.TB, results []runResult, allowMisses bool) {
+	var slowest time.Duration
+	var missed []string
+	for _, r := range results {
+		slowest = max(slowest, r.settleTime)
+		switch {
+		case r.violation != "":
+			t.Error(describeRun(t, r.seed, r.violation))
+		case r.miss != "":
+			missed = append(missed, describeRun(t, r.seed, r.miss))
+		}
+	}
+	misses.Report(t, missed, len(results), allowMisses)
+	t.Logf("%d runs; the slowest settled %v after the faults ended", len(results), slowest)
+}
+
+func describeRun(t testing.TB, seed uint64, failure string) string {
+	return fmt.Sprintf("seed %d: %s\n\tto print the trace: go test ./tests/sim -run '%s$' -v -seed %d",
+		seed, failure, t.Name(), seed)
+}
+
+// saveDecisions saves the decisions of one run of manyRuns, if the flag -decisions asks for them.
+func (c *Chaos) saveDecisions(t *testing.T, seed uint64) {
+	if c.decisions != nil {
+		c.decisions.Save(t, seed, fmt.Sprintf("go test ./tests/sim -v -seed %d", seed))
+	}
+}
+
+// replayAll returns the command that repeats a test that ignores the flag -seed.
+func replayAll() string {
+	return fmt.Sprintf("go test ./tests/sim -v -seeds %d -first %d", numSeeds(), *chaosFirst)
+}
+
+// recordedSeeds returns the seeds that a test runs in addition to its usual ones: those that detect
+// a mutant, and those that have failed before.
+func recordedSeeds(t *testing.T, usual uint64) (seeds []uint64) {
+	text := must.Get(os.ReadFile("mutants/testdata/seeds.txt"))(t)
+	for line := range strings.Lines(string(text)) {
+		var rule, test string
+		var seed uint64
+		if _, err := fmt.Sscan(line, &rule, &seed, &test); err != nil {
+			t.Fatal(err)
+		}
+		if test == t.Name() && seed >= usual {
+			seeds = append(seeds, seed)
+		}
+	}
+	return seeds
+}
