@@ -1,6 +1,6 @@
 // Command run runs the project's tests and prints a summary: the slowest tests, the skipped ones,
-// the retries, and each failure with the command that repeats it. It implements make test, make
-// test-all, make resume and make changed.
+// the retries, the misses, and each failure with the command that repeats it. It implements make test,
+// make test-all, make resume, make changed and make seeds.
 package main
 
 import (
@@ -25,6 +25,8 @@ type options struct {
 	resume bool
 	runs   int
 	since  string
+	seeds  uint64
+	first  uint64
 }
 
 func main() {
@@ -34,6 +36,8 @@ func main() {
 	flag.BoolVar(&opt.resume, "resume", false, "with -all, run only what has not passed in the last run")
 	flag.IntVar(&opt.runs, "runs", 1, "with -all, how often the scenarios inject each fault")
 	flag.StringVar(&opt.since, "since", "", "test only the packages that have changed since this commit")
+	flag.Uint64Var(&opt.seeds, "seeds", 0, "run only the simulators, with this many seeds")
+	flag.Uint64Var(&opt.first, "first", 0, "with -seeds, the first seed")
 	flag.Parse()
 	ok, err := run(opt)
 	if err != nil {
@@ -63,6 +67,8 @@ func run(opt options) (ok bool, err error) {
 	switch {
 	case opt.since != "":
 		err = r.testChanged(opt.since, packages)
+	case opt.seeds > 0:
+		r.runPhase(seedsPhase(opt.seeds, opt.first))
 	case opt.all:
 		err = r.runLong(longPlan(packages, opt.runs), opt.resume)
 	default:
@@ -121,13 +127,18 @@ func (r *runner) runPlan(plan []phase) error {
 		return err
 	}
 	for _, p := range plan {
-		var wg sync.WaitGroup
-		for _, lane := range p {
-			wg.Go(func() { r.runLane(lane) })
-		}
-		wg.Wait()
+		r.runPhase(p)
 	}
 	return nil
+}
+
+// runPhase runs every step of the phase, even after another step has failed.
+func (r *runner) runPhase(p phase) {
+	var wg sync.WaitGroup
+	for _, lane := range p {
+		wg.Go(func() { r.runLane(lane) })
+	}
+	wg.Wait()
 }
 
 func (r *runner) runLane(steps []step) {

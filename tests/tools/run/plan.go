@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"maps"
+	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -174,6 +175,23 @@ func searchSteps() []step {
 		{name: "seeds", niced: true, packages: simulators},
 		{name: "models", niced: true, packages: []string{"./tests/sim/model"}},
 	}
+}
+
+// slowSeedCost is about how many runs of tests/sim take as long as one run of the other simulators.
+const slowSeedCost = 200
+
+// seedsPhase returns the three searches of make seeds, for n seeds from first.
+func seedsPhase(n, first uint64) phase {
+	from := fmt.Sprint(first)
+	few := fmt.Sprint(max(1, n/slowSeedCost))
+	search := func(pkg string, flags ...string) step {
+		return step{name: path.Base(pkg), long: true, args: []string{"-timeout", "0"}, packages: []string{pkg}, flags: flags}
+	}
+	sim := search("./tests/sim", "-seeds", fmt.Sprint(n), "-first", from, "-allow-misses")
+	bubble := search(bubblePackage, "-bubble.seeds", few, "-bubble.first", from)
+	crowd := search("./tests/sim/crowd", "-seeds", few, "-first", from)
+	crowd.args = append(crowd.args, "-run", "Chaos|Overload")
+	return phase{{sim}, {bubble, crowd}}
 }
 
 // inSuite returns a lane of the long tier whose steps belong to the given suite.

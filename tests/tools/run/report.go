@@ -15,6 +15,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/quorate/quorate/tests/sim/misses"
 	"github.com/quorate/quorate/tests/testutil/eventually"
 )
 
@@ -31,9 +32,10 @@ type report struct {
 	numPassed int // top-level tests
 	skipped   []note
 	retries   []note
+	misses    []note
 }
 
-// A note is the reason why a test was skipped or has repeated a step.
+// A note is the reason why a test was skipped, has repeated a step, or has missed a target.
 type note struct {
 	test   string // the package and the name
 	reason string
@@ -108,8 +110,11 @@ func (r *report) handleEvent(s step, pkg string, p *packageRun, e event) {
 	case "pause":
 		p.open[e.Test] = false
 	case "attr":
-		if e.Key == eventually.RetryAttr {
+		switch e.Key {
+		case eventually.RetryAttr:
 			r.addNote(&r.retries, note{name, e.Value})
+		case misses.Attr:
+			r.addNote(&r.misses, note{name, e.Value})
 		}
 	case "output":
 		p.cached = p.cached || e.Test == "" && strings.HasSuffix(e.Output, "(cached)\n")

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/quorate/quorate/tests/sim/misses"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -192,4 +193,35 @@ func summaryOf(t *testing.T, s step) string {
 		t.Fatalf("step %s failed, want it to pass:\n%s", s.name, &out)
 	}
 	return out.String()
+}
+
+// TestSeedsRunsEverySearch checks that a failed search skips no other, and that the summary lists misses.
+func TestSeedsRunsEverySearch(t *testing.T) {
+	const search = `package a
+import ("flag"; "testing")
+func init() {
+	for _, name := range []string{"seeds", "first", "bubble.seeds", "bubble.first"} { flag.Int(name, 0, "") }
+	flag.Bool("allow-misses", false, "")
+}
+func TestChaos(t *testing.T) { t.Attr("` + misses.Attr + `", "seed 7: late"); t.Error("two owners") }
+`
+	packages := []string{"./tests/sim", "./tests/sim/crowd", bubblePackage}
+	files := map[string]string{"go.mod": "module " + module + "\ngo 1.26\n"}
+	for _, p := range packages {
+		files[p+"/a_test.go"] = search
+	}
+	enterModule(t, files)
+	var out bytes.Buffer
+	r := &runner{report: report{out: &out, passed: io.Discard}}
+	r.runPhase(seedsPhase(2000, 5))
+	if r.summarize() {
+		t.Error("summarize() = true after failed searches, want false")
+	}
+	for _, p := range packages {
+		for _, want := range []string{"FAILED  " + p + " TestChaos\n", "MISSED  " + p + " TestChaos: seed 7: late\n"} {
+			if !strings.Contains(out.String(), want) {
+				t.Errorf("the summary lacks %q:\n%s", want, &out)
+			}
+		}
+	}
 }

@@ -22,6 +22,7 @@ func (r *report) summarize() bool {
 	r.printDurations()
 	r.printSkips()
 	r.printRetries()
+	r.printMisses()
 	r.printFailures()
 	fmt.Fprintf(r.out, "\n%d passed, %d failed\n", r.numPassed, len(r.failed))
 	return len(r.failed) == 0
@@ -69,6 +70,16 @@ func (r *report) printRetries() {
 	fmt.Fprintf(r.out, "\n%d RETRIED; a busy machine or an intermittent defect made an attempt fail:\n", len(r.retries))
 	for _, retry := range r.retries {
 		fmt.Fprintf(r.out, "RETRIED %s: %s\n", retry.test, retry.reason)
+	}
+}
+
+func (r *report) printMisses() {
+	if len(r.misses) == 0 {
+		return
+	}
+	fmt.Fprintf(r.out, "\n%d MISSED a target, but stayed safe and healed:\n", len(r.misses))
+	for _, miss := range r.misses {
+		fmt.Fprintf(r.out, "MISSED  %s: %s\n", miss.test, miss.reason)
 	}
 }
 
