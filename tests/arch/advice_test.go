@@ -3,13 +3,10 @@ package arch
 import (
 	"go/ast"
 	"go/token"
-	"os"
 	"regexp"
 	"strconv"
 	"strings"
 	"testing"
-
-	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 var (
@@ -51,7 +48,7 @@ func TestAdvisesRollback(t *testing.T) {
 
 // TestNoMessageAdvisesRollback checks every string in the product's source code.
 func TestNoMessageAdvisesRollback(t *testing.T) {
-	for _, s := range must.Get(loadSources(os.DirFS("../..")))(t) {
+	for _, s := range projectSources(t) {
 		if s.isTest() || strings.HasPrefix(s.file, "tests/") {
 			continue
 		}

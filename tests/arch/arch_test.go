@@ -70,7 +70,7 @@ func TestTable(t *testing.T) {
 // TestUtilIsGeneric checks that internal/util holds no domain code: its packages import only each
 // other.
 func TestUtilIsGeneric(t *testing.T) {
-	for _, s := range must.Get(loadSources(os.DirFS("../..")))(t) {
+	for _, s := range projectSources(t) {
 		if s.isTest() || !strings.HasPrefix(s.pkg, "internal/util/") {
 			continue
 		}
@@ -100,7 +100,7 @@ func TestDaemonDoesNotImportCLI(t *testing.T) {
 func forbidImport(t *testing.T, from, folder string) {
 	t.Helper()
 	imports := map[string][]string{}
-	for _, s := range must.Get(loadSources(os.DirFS("../..")))(t) {
+	for _, s := range projectSources(t) {
 		if s.isTest() {
 			continue
 		}

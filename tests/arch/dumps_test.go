@@ -3,7 +3,6 @@ package arch
 import (
 	"go/ast"
 	"go/types"
-	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -25,7 +24,7 @@ var ownRetries = map[string]string{
 // A concurrent change interrupts a dump, which may then lack entries. That is rare in tests, and
 // common on a host whose containers come and go.
 func TestNetlinkDumpsAreRetried(t *testing.T) {
-	found := bareDumps(must.Get(loadSources(os.DirFS("../..")))(t))
+	found := bareDumps(projectSources(t))
 	for _, dump := range found {
 		if ownRetries[dump] == "" {
 			t.Errorf("%s is not retried when it is interrupted: call it in an argument of rtnetlink.Dump", dump)

@@ -2,12 +2,9 @@ package arch
 
 import (
 	"go/ast"
-	"os"
 	"path"
 	"strings"
 	"testing"
-
-	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 // loggedErrors maps each error that is logged outside the core, by file and message, to the place
@@ -45,7 +42,7 @@ var loggedErrors = map[string]string{
 
 // TestErrorsAreInTheStatus fails for an error that is logged but not reported in the status.
 func TestErrorsAreInTheStatus(t *testing.T) {
-	sources := must.Get(loadSources(os.DirFS("../..")))(t)
+	sources := projectSources(t)
 	seen := map[string]bool{}
 	for _, s := range sources {
 		if s.isTest() || strings.HasPrefix(s.file, "tests/") {

@@ -5,7 +5,6 @@ import (
 	"go/parser"
 	"go/token"
 	"go/types"
-	"os"
 	"slices"
 	"testing"
 
@@ -16,7 +15,7 @@ import (
 // the compiler would accept even if it is misspelt. Tests use literals to pin the released values.
 func TestFindingIDsAreConstants(t *testing.T) {
 	filesByPackage := map[string][]sourceFile{}
-	for _, s := range must.Get(loadSources(os.DirFS("../..")))(t) {
+	for _, s := range projectSources(t) {
 		importsFinding := slices.ContainsFunc(s.ast.Imports, func(imp *ast.ImportSpec) bool {
 			return imp.Path.Value == `"`+module+`/internal/finding"`
 		})

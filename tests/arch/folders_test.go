@@ -2,7 +2,6 @@ package arch
 
 import (
 	"maps"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -74,7 +73,7 @@ func (g folderGraph) findCycle() []string {
 // TestFoldersHaveNoCycle checks that the top-level folders of internal can be read from the bottom
 // up. The compiler rejects only cycles between packages, which subpackages easily avoid.
 func TestFoldersHaveNoCycle(t *testing.T) {
-	sources := must.Get(loadSources(os.DirFS("../..")))(t)
+	sources := projectSources(t)
 	if cycle := newFolderGraph(module, sources).findCycle(); cycle != nil {
 		t.Errorf("the folders of internal form a cycle, want none: move the shared code to a lower folder\n\t%s",
 			strings.Join(cycle, "\n\t"))

@@ -5,7 +5,6 @@ import (
 	"go/parser"
 	"go/token"
 	"go/types"
-	"os"
 	"regexp"
 	"strings"
 	"testing"
@@ -27,7 +26,7 @@ var numericLevels = map[string]string{
 // TestFormatGatesHaveNames fails if product code compares a format version with a number, or
 // declares a constant for one, instead of using package feature.
 func TestFormatGatesHaveNames(t *testing.T) {
-	for _, s := range must.Get(loadSources(os.DirFS("../..")))(t) {
+	for _, s := range projectSources(t) {
 		if s.isTest() || strings.HasPrefix(s.file, "tests/") || s.pkg == featureDir {
 			continue
 		}

@@ -4,14 +4,11 @@ import (
 	"go/ast"
 	"go/token"
 	"log/slog"
-	"os"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
-
-	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 // reservedLogKeys are the keys that slog's handlers write themselves.
@@ -31,7 +28,7 @@ var logCall = regexp.MustCompile(`(?i)^slog\.|(^|\.)(debug|info|warn|error|with|
 
 func TestNoReservedLogKeys(t *testing.T) {
 	var found []string
-	for _, s := range must.Get(loadSources(os.DirFS("../..")))(t) {
+	for _, s := range projectSources(t) {
 		if s.isTest() || strings.HasPrefix(s.file, "tests/") {
 			continue
 		}

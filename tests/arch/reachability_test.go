@@ -2,11 +2,8 @@ package arch
 
 import (
 	"go/ast"
-	"os"
 	"strings"
 	"testing"
-
-	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 // detectorQuestions maps methods of election.FailureDetector to the methods of core.NodeState that
@@ -22,7 +19,7 @@ var detectorQuestions = map[string]string{
 // TestOneNamePerReachabilityQuestion fails if the agent asks the failure detector a question that
 // has another name in core/reachability.go.
 func TestOneNamePerReachabilityQuestion(t *testing.T) {
-	for _, s := range must.Get(loadSources(os.DirFS("../..")))(t) {
+	for _, s := range projectSources(t) {
 		if s.isTest() || !strings.HasPrefix(s.pkg, agentDir) || s.file == coreDir+"/reachability.go" {
 			continue
 		}

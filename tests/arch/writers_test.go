@@ -75,7 +75,7 @@ func TestNodeStateWriters(t *testing.T) {
 // TestMutatingMethodsExist fails if a rename has made an entry of mutatingMethods ineffective.
 func TestMutatingMethodsExist(t *testing.T) {
 	declared := map[string]bool{}
-	for _, s := range must.Get(loadSources(os.DirFS("../..")))(t) {
+	for _, s := range projectSources(t) {
 		if s.pkg != "election" || s.isTest() || strings.HasSuffix(s.file, "/deprecated.go") {
 			continue
 		}
