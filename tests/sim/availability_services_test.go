@@ -12,7 +12,7 @@ import (
 // TestServiceAvailability applies the serviceOracle to services that crash and hooks that fail for
 // a time, while health checks fail, nodes are drained, and daemons and hosts restart.
 func TestServiceAvailability(t *testing.T) {
-	manyRuns(t, numSeeds(), func(seed uint64, trace bool) *Chaos {
+	manyRuns(t, oracleSeeds(), func(seed uint64, trace bool) *Chaos {
 		r := rand.New(rand.NewPCG(seed, 16))
 		o := newServiceOracle(randomServiceSetup(r), r, seed, trace)
 		defer o.Close()

@@ -153,7 +153,7 @@ var availabilityLeases = []time.Duration{config.DefaultLease, time.Second, 3 * t
 // runs a sample, and further seeds repeat all cases with other leases and owners.
 func TestAvailabilityUnderCuts(t *testing.T) {
 	const cases = numCutPatterns * int(numTopologies) * 2
-	manyRuns(t, max(tier.Size(cases/6, cases), *chaosSeeds/4), func(seed uint64, trace bool) *Chaos {
+	manyRuns(t, max(tier.Size(cases/16, cases), *chaosSeeds/4), func(seed uint64, trace bool) *Chaos {
 		// The multiplier is coprime to the number of cases, and spreads a sample over all of them.
 		n := int(seed * 43 % uint64(cases))
 		round := int(seed / uint64(cases))
@@ -175,7 +175,7 @@ func TestAvailabilityUnderCuts(t *testing.T) {
 // TestAvailabilityUnderMixedFaults applies the oracle to random sequences of states with cuts, packet
 // loss, hung disks, dead hosts, failing health checks, lost carriers and drains.
 func TestAvailabilityUnderMixedFaults(t *testing.T) {
-	manyRuns(t, (numSeeds()+1)/2, func(seed uint64, trace bool) *Chaos {
+	manyRuns(t, (oracleSeeds()+1)/2, func(seed uint64, trace bool) *Chaos {
 		r := rand.New(rand.NewPCG(seed, 11))
 		s := randomSetup(r)
 		s.spread = seed%2 == 1

@@ -13,16 +13,18 @@ import (
 	"github.com/quorate/quorate/internal/cli/timing"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/mapsx"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // TestForecastComesTrue applies the forecast oracle to clusters of three voters with random placement
 // rules, after random faults of the hosts, the networks and the client LANs have settled.
 func TestForecastComesTrue(t *testing.T) {
-	manyRuns(t, numSeeds(), func(seed uint64, trace bool) *Chaos { return runForecast(t, seed, trace, daemonStatus) })
+	manyRuns(t, oracleSeeds(), func(seed uint64, trace bool) *Chaos { return runForecast(t, seed, trace, daemonStatus) })
 }
 
 // TestForecastOracleRejectsPlacementAlone checks that the oracle fails on the answers of release f0b6f2b9.
 func TestForecastOracleRejectsPlacementAlone(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	missing := map[string]bool{"the VIP stayed down": true, "fails its health check": true}
 	const maxSeeds = 300
@@ -96,7 +98,7 @@ func randomRules(r *rand.Rand, members int) func([]fsm.Group) {
 // TestForecastInLargeClusters applies the forecast oracle to clusters of more than three hosts, including
 // hosts without a vote. The faults are dead and drained hosts, failing health checks, and cut links.
 func TestForecastInLargeClusters(t *testing.T) {
-	manyRuns(t, (numSeeds()+3)/4, func(seed uint64, trace bool) (result *Chaos) {
+	manyRuns(t, (oracleSeeds()+3)/4, func(seed uint64, trace bool) (result *Chaos) {
 		r := rand.New(rand.NewPCG(seed, 19))
 		hosts := 4 + r.IntN(maxHosts-3)
 		s := availabilitySetup{lease: time.Second, rules: randomRules(r, hosts)}

@@ -13,7 +13,7 @@ import (
 // of the hellos. The LAN is also the first network. n3 has no other, and so has no peers meanwhile. In
 // some runs the standby n2 restarts shortly before the repair.
 func TestCommonLANRepairMovesNothing(t *testing.T) {
-	manyRuns(t, numSeeds(), func(seed uint64, trace bool) *Chaos {
+	manyRuns(t, oracleSeeds(), func(seed uint64, trace bool) *Chaos {
 		lease := availabilityLeases[seed%3]
 		env := FaultFreeEnv(3)
 		env.Level = fsm.Level

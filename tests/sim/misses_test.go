@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // wantHealing records a miss of the first VIP. After healTime, one host must hold that VIP without
@@ -45,6 +46,7 @@ func (w *World) freezeAllFor(d time.Duration) {
 // TestLastingOutageIsViolation checks that each judge of availability counts an outage beyond its bound
 // as a miss if the outage ends, and as a violation if it lasts.
 func TestLastingOutageIsViolation(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	const down = "the VIP is down for more than"
 	for _, tt := range []struct {

@@ -32,7 +32,7 @@ func forEachEditedCutPair(t *testing.T, owners []int, edit func(*fsm.Group), tes
 	for _, lease := range availabilityLeases {
 		for leader := range 2 {
 			t.Run(fmt.Sprintf("lease %v, n%d leads", lease, leader+1), func(t *testing.T) {
-				for seed := range uint64(max(1, numSeeds()/48)) {
+				for seed := range uint64(max(1, oracleSeeds()/48)) {
 					c := newCutPair(t, seed, lease, leader, owners, edit)
 					test(c)
 					c.Close()
@@ -257,7 +257,7 @@ func TestOffersDoNotCancelEachOther(t *testing.T) {
 // TestOfferAfterFailedHealthCheck checks that an owner that fails its health check during a cut is
 // replaced, also as the leader, whose health events must not put its log ahead of the other host's.
 func TestOfferAfterFailedHealthCheck(t *testing.T) {
-	manyRuns(t, max(6, numSeeds()/8), func(seed uint64, trace bool) *Chaos {
+	manyRuns(t, max(6, oracleSeeds()/8), func(seed uint64, trace bool) *Chaos {
 		s := availabilitySetup{topology: sharedWitness, lease: availabilityLeases[seed%3], leader: int(seed % 2)}
 		return s.run(t, seed, trace, func(o *availabilityOracle) {
 			f := faultSet{cut: cutPaths([2]int{0, 1}, [2]int{1, 0})}

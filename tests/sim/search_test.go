@@ -18,8 +18,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
-// The default numbers of seeds in the two test tiers. Both tiers add the seeds in
-// mutants/testdata/seeds.txt. make seeds asks for far more.
+// The default numbers of seeds in the two test tiers. Both tiers add recordedSeeds. make seeds asks for
+// far more.
 const (
 	shortSeeds = 48
 	longSeeds  = 480
@@ -35,6 +35,9 @@ var (
 
 // numSeeds returns the number of runs of TestChaos.
 func numSeeds() int { return cmp.Or(*chaosSeeds, tier.Size(shortSeeds, longSeeds)) }
+
+// oracleSeeds is like numSeeds for the searches of availability, whose runs take much longer.
+func oracleSeeds() int { return cmp.Or(*chaosSeeds, tier.Size(shortSeeds/6, longSeeds)) }
 
 // scaledRuns returns how many of its n runs a slow test makes: a twentieth in the short tier, a
 // fifth in the long tier, and all if -seeds asks for more than the long tier has.
@@ -129,7 +132,7 @@ func replayAll() string {
 }
 
 // recordedSeeds returns the seeds that a test runs in addition to its usual ones: those that detect
-// a mutant, and those that have failed before.
+// a mutant and, in the long tier, those that have failed before.
 func recordedSeeds(t *testing.T, usual uint64) (seeds []uint64) {
 	text := must.Get(os.ReadFile("mutants/testdata/seeds.txt"))(t)
 	for line := range strings.Lines(string(text)) {
@@ -138,7 +141,8 @@ func recordedSeeds(t *testing.T, usual uint64) (seeds []uint64) {
 		if _, err := fmt.Sscan(line, &rule, &seed, &test); err != nil {
 			t.Fatal(err)
 		}
-		if test == t.Name() && seed >= usual {
+		isInTier := rule != "failed" || tier.IsLong()
+		if test == t.Name() && seed >= usual && isInTier {
 			seeds = append(seeds, seed)
 		}
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/quorate/quorate/tests/sim/raftmodel"
 )
 
-// twoNetworkRuns returns the number of runs of each test in this file.
+// twoNetworkRuns returns the number of runs of most tests in this file.
 func twoNetworkRuns() int { return (numSeeds() + 3) / 4 }
 
 // TestTwoNetworksChaos checks the properties of TestChaos with faults on either network.
@@ -21,7 +21,7 @@ func TestTwoNetworksChaos(t *testing.T) { manyRuns(t, twoNetworkRuns(), RunWithT
 // TestTwoNetworksAvailability is like TestAvailabilityUnderMixedFaults, but each state also changes
 // one network or both.
 func TestTwoNetworksAvailability(t *testing.T) {
-	manyRuns(t, twoNetworkRuns(), func(seed uint64, trace bool) *Chaos {
+	manyRuns(t, (oracleSeeds()+3)/4, func(seed uint64, trace bool) *Chaos {
 		r := rand.New(rand.NewPCG(seed, 13))
 		s := randomSetup(r)
 		s.spread = seed%2 == 1

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // An upgrade upgrades the nodes of a cluster at format version 1, one at a time.
@@ -65,6 +66,7 @@ func (u *upgrade) apply() {
 // partitioned and configuration changes enable and disable on_quorum_loss: hold. Two nodes may
 // serve a VIP only if the configurations of both allow it.
 func TestUpgradeWhileOwnersHoldOn(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	both := 0
 	refused := 0

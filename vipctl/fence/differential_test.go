@@ -33,7 +33,7 @@ func TestOnlyStricterThanRelease(t *testing.T) {
 	current := newSandbox(t, bpfObject, TCX, true)
 	stricter := 0
 	h.Run(t, func() error {
-		for seed := range uint64(tier.Size(150, 2000)) {
+		for seed := range uint64(tier.Size(30, 2000)) {
 			n, err := countStricter(release, current, newGenerator(rand.New(rand.NewPCG(seed, 1))))
 			if err != nil {
 				return fmt.Errorf("seed %d: %w", seed, err)
@@ -104,7 +104,7 @@ const framesPerScenario = 40
 func compareObjects(t *testing.T, wantObject, gotObject []byte) {
 	t.Helper()
 	h := newSandboxHost(t)
-	scenarios := tier.Size(150, 2000)
+	scenarios := tier.Size(30, 2000)
 	seen := map[string]int{}
 	seed := uint64(0)
 	for _, kind := range []AttachMode{TCX, Clsact} {

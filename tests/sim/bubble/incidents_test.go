@@ -122,6 +122,7 @@ func (c *testCluster) wantNoFalseFault(operation string, d time.Duration) {
 }
 
 func TestRoutineOperationsReportNoFault(t *testing.T) {
+	tier.Long(t)
 	withHealthyCluster(t, func(c *testCluster) {
 		c.rotateKey(c.hosts[c.rng.IntN(2)])
 		c.wantNoFalseFault("a key rotation", 6*time.Second)

@@ -17,6 +17,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/tests/testutil/background"
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // The tests in this file run the RPCs between two hosts without the rest of a node.
@@ -73,6 +74,7 @@ func withTwoHosts(t *testing.T, f func(t *testing.T, from, to *host)) {
 // the client's pool without carrying a request. A call fails if the server closes such a connection
 // while the request is on its way.
 func TestCallOnUnusedConnection(t *testing.T) {
+	tier.Long(t)
 	const latency = 100 * time.Millisecond
 	withTwoHosts(t, func(t *testing.T, from, to *host) {
 		to.c.net.extraLatency[to.addr.Addr()] = latency

@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorate/quorate/internal/cluster"
 	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // limitBootstrap makes the hosts apply the limits on the size of a new cluster, as the daemon does.
@@ -22,6 +23,7 @@ func (c *testCluster) limitBootstrap(hosts []*host) {
 // One host with an unsuitable file must be enough to prevent a new cluster, whether it would form the
 // cluster or only promise to join it.
 func TestUnsuitablePeersFormNoCluster(t *testing.T) {
+	tier.Long(t)
 	for _, size := range []int{2, 8} {
 		for limited := range 2 {
 			synctest.Test(t, func(t *testing.T) {

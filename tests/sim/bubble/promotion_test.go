@@ -11,6 +11,7 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // loseAfterWait cuts the power of a host at the first instant at which `quorate status --wait` would
@@ -36,6 +37,7 @@ func (c *testCluster) loseAfterWait(lost *host, observers ...*host) {
 // TestHostIsLostAfterPromotion reinstalls a host, and loses the leader as soon as the wait ends. The
 // third voter must know of the promotion by then, or it refuses to elect the new host.
 func TestHostIsLostAfterPromotion(t *testing.T) {
+	tier.Long(t)
 	for _, topo := range topologies {
 		for seed := range uint64(2) {
 			t.Run(fmt.Sprint(topo.name, "/", seed), func(t *testing.T) {

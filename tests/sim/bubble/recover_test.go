@@ -11,6 +11,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/witness"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // forgetBound limits the time from the start of the witness until it forgets a silent cluster that
@@ -35,6 +36,7 @@ func (c *testCluster) abandonAtWitness(h *host) (forgotten bool, err error) {
 // TestRecoverRefusesBesideRunningHost tries to recover one host of a pair while the other, which it
 // cannot reach, is in contact with the witness. That host must stay able to serve.
 func TestRecoverRefusesBesideRunningHost(t *testing.T) {
+	tier.Long(t)
 	for _, tt := range []struct {
 		name                           string
 		lease                          time.Duration
@@ -156,6 +158,7 @@ func TestLostHostReturnsAfterRecovery(t *testing.T) {
 // the witness, which keep serving. The recovered cluster cannot serve and is superseded. The
 // witness must keep its vote in the old cluster, even through a later power cut of the other host.
 func TestRecoveredHostReturnsToServingCluster(t *testing.T) {
+	tier.Long(t)
 	for _, tt := range []struct {
 		name string
 		lead time.Duration // how long the recovered host reaches only the witness

@@ -36,7 +36,7 @@ var (
 	product = regexp.MustCompile(`^\./(cmd|election|fsm|internal|vipctl|vrrpcompat)(/|$)`)
 	// longOnly matches the packages that make test does not even compile. They test nothing of the
 	// product in the short tier, and some have large dependencies.
-	longOnly = regexp.MustCompile(`^\./tests/e2e/(browser|interop|kubernetes|lab|scenarios|services)(/|$)`)
+	longOnly = regexp.MustCompile(`^\./tests/e2e/(browser|incidents|interop|kubernetes|lab|scenarios|services)(/|$)`)
 )
 
 // unraced maps tests to their packages. These tests are so large that the race detector would make
@@ -48,7 +48,8 @@ var unraced = map[string]string{
 }
 
 // shortPlan returns the phases of make test. The cluster of the smoke test has a long lease and
-// mostly waits, so it runs alongside the other packages.
+// mostly waits, so it runs alongside the other packages. The controller is left to make changed and
+// make test-all, because compiling the Kubernetes client takes three minutes of CPU time.
 func shortPlan(all []pkg) []phase {
 	// go test starts the packages in order. These take longest, and mostly wait.
 	packages := []string{"./vipctl/fence", "./cmd/quorate", "./vrrpcompat/wire"}
@@ -61,7 +62,7 @@ func shortPlan(all []pkg) []phase {
 	// Many tests wait for timers, so more packages run at once than there are CPUs.
 	units := step{name: "packages", args: []string{"-p", "4"}, packages: packages}
 	smoke := step{name: "smoke", daemons: true, packages: []string{smokePackage}}
-	return []phase{{{units}, {smoke}, {controllerStep}}}
+	return []phase{{{units}, {smoke}}}
 }
 
 // packageClasses divides the packages of the main module by how make test-all runs them.
