@@ -117,7 +117,8 @@ func (o *availabilityOracle) trackDowntime(g *watchedGroup) {
 
 // isExempt reports whether the differential property ignores the current outage.
 func (o *availabilityOracle) isExempt(g *watchedGroup) bool {
-	// A drained host has the group only if it got or kept the group before the drain took effect.
+	// A drained host has the group only if it got or kept the group before the drain took effect, and the
+	// leader knew in time that no other host could take the group.
 	isDrained := func(h *host) bool { return o.faults.hosts[h.i].drained }
 	if len(o.servers(g)) == 0 && slices.ContainsFunc(o.members(), isDrained) {
 		return true
@@ -137,7 +138,8 @@ func (o *availabilityOracle) isExempt(g *watchedGroup) bool {
 		return true
 	}
 	// One network has no more evidence about another LAN. Unless the cluster has chosen to leave another
-	// holder, only chance decides which of the two has this outage.
+	// holder, only chance decides which of the two has this outage. A preferred host that returns ends it
+	// up to 30 s later with two networks, because that host is avoided after it was cut off.
 	hadNoChoice := holder == g.episodeHolder || o.newestState().Assignments[g.name].Reason == fsm.ReasonLost
 	if !isFirstNetwork && hadNoChoice && o.isCutOffUnknowingly(g.link, holder) {
 		return true
