@@ -72,6 +72,14 @@ func (s *NodeState) IsReachedIndirectly(now election.Instant, id fsm.InstanceID)
 	return !s.ReceivesFromAt(now, id) && s.ReachesMajority(now, id)
 }
 
+// LooksIndirect is IsReachedIndirectly for the status and the forecast. It leaves out the nodes for
+// which that answer is no sign of a failed path.
+func (s *NodeState) LooksIndirect(now election.Instant, id fsm.InstanceID) bool {
+	// The only voter always counts as reaching a majority, even if it has failed.
+	isOnlyVoter := s.VoterLog.Last.Has(id) && len(s.VoterLog.Last.Voters) == 1
+	return !s.IsReachableFromHere(now, id) && !isOnlyVoter && s.IsReachedIndirectly(now, id)
+}
+
 // IsAlive reports whether a node counts as alive for placement (fsm.NodeView.Alive). It differs
 // from ReachesMajority in two cases: this node is always alive, and another is not until its groups
 // are known. A negative answer is reliable only if CanDetectFailures is true.

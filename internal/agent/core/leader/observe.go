@@ -25,7 +25,7 @@ func (c *Controller) Observe() *placement.Inputs {
 		in.Self = in.Leader
 	}
 	for id, n := range in.Nodes {
-		n.SeenElsewhere = c.isSeenElsewhere(id)
+		n.SeenElsewhere = c.shared.LooksIndirect(c.shared.Now, id) || c.isSeenElsewhere(id)
 		n.RecentlyCut = c.isRecentlyCut(id)
 		if isFollower {
 			n.LacksContact = c.shared.AreCut(c.shared.Now, in.Leader, id)

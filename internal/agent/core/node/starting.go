@@ -1,11 +1,14 @@
 package node
 
 import (
+	"cmp"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/util/mapsx"
 )
 
@@ -17,6 +20,39 @@ const firstContactTime = 4 * time.Second
 func (c *Clustered) isStarting(now election.Instant, id fsm.InstanceID) bool {
 	since, known := c.startedAt[id]
 	return known && now.Sub(since) < max(firstContactTime, c.Shared.Detector.SilenceTimeout(id))
+}
+
+// suggestsRestart reports whether the renewal r lacks something that peer p reported before, and
+// that a new process starts without. A restart of the daemon keeps the boot ID and usually the
+// applied index. A failing disk looks like a restart, so only the status may use the result.
+func suggestsRestart(p *core.Peer, r election.Renewal) bool {
+	hasResumed := p.Health.Stopping && !r.Health.Stopping
+	lostReadiness := p.Health.VoterReady && !r.Health.VoterReady
+	// A running process lists even the nodes that have gone silent.
+	listsOthers := slices.ContainsFunc(r.Hears, func(h election.PeerContact) bool { return h.Node != r.From })
+	forgotContacts := p.SinceLastFromUs >= 0 && !listsOthers
+	return hasResumed || lostReadiness || forgotContacts
+}
+
+// trackIndirect updates indirectSince. It runs on every tick.
+func (c *Clustered) trackIndirect() {
+	s := c.Shared
+	prev := c.indirectSince
+	c.indirectSince = nil
+	for _, n := range s.Nodes() {
+		if s.LooksIndirect(s.Now, n.ID) {
+			mapsx.Set(&c.indirectSince, n.ID, cmp.Or(prev[n.ID], s.Now))
+		}
+	}
+}
+
+// isIndirect returns nodestatus.MemberStatus.Indirect. The voters notice up to half a lease apart
+// that a node has stopped or returned, so a shorter disagreement says nothing about the network.
+// A node that is known to be starting needs no wait, because the status blames no path for it.
+func (c *Clustered) isIndirect(now election.Instant, id fsm.InstanceID) bool {
+	since, known := c.indirectSince[id]
+	hasLasted := known && now.Sub(since) >= c.Shared.Detector.SilenceTimeout(id)/2
+	return c.Shared.LooksIndirect(now, id) && (hasLasted || c.isStarting(now, id))
 }
 
 // trackJoins updates startedAt for the nodes that have joined or left since the state prev.
