@@ -37,6 +37,8 @@ type Reason struct {
 	Lasting bool
 	// FailsCheck means that the reason comes from a health check, a tracked interface or a hook.
 	FailsCheck bool
+	// Unproven means that the node is eligible, but the service failed when the node last ran it.
+	Unproven bool
 	// Relative means that the node finds the reason by comparing itself with other nodes. If too few of them
 	// are left, it reports no more than a lack of LAN.
 	Relative bool
@@ -146,7 +148,7 @@ var reported = named(map[election.Unfit]*Reason{
 	election.UnfitNoLAN: {Effect: LacksLAN, Overridable: true,
 		predicate: "cannot reach the LAN of {group}, although other nodes can",
 		repair:    checkVLAN},
-	election.UnfitCheckNotPassedYet: {Effect: Avoided,
+	election.UnfitCheckNotPassedYet: {Effect: Avoided, Unproven: true,
 		predicate: "had a failure of the service when it last held {group}, so it does not preempt"},
 })
 
@@ -188,11 +190,28 @@ func Summary(name string) string { return Named(name).summary }
 // Repair says how to repair the named node, which reports the reason. It may return "".
 func (r *Reason) Repair(node string) string { return strings.ReplaceAll(r.repair, "{node}", node) }
 
+// Disqualifies reports whether a node that has the reason is at best the last resort, and so loses
+// the group to a healthy node.
+func (r *Reason) Disqualifies() bool { return r.Effect > Avoided }
+
+// MayPreventService reports whether a node that has the reason cannot be relied on to serve the
+// group. That is false for a reason that only expresses a preference.
+func (r *Reason) MayPreventService() bool { return r.Disqualifies() || r.Unproven }
+
+// BlocksPreemption reports whether a node that has the reason may not preempt a healthy owner.
+func (r *Reason) BlocksPreemption() bool { return r.Effect >= Avoided }
+
 // IsFault reports whether something is wrong with a node that has the reason.
-func (r *Reason) IsFault() bool { return r.Effect > Avoided && !r.Chosen }
+func (r *Reason) IsFault() bool { return r.Disqualifies() && !r.Chosen }
 
 // BlocksMove reports whether an operator may not move the group to a node that has the reason.
-func (r *Reason) BlocksMove() bool { return r.Effect > Avoided && !r.Overridable }
+func (r *Reason) BlocksMove() bool { return r.Disqualifies() && !r.Overridable }
+
+// IsUnableToServe reports whether an owner that reports the state g requests no lease, and gives a
+// reason that can explain that.
+func IsUnableToServe(g election.GroupState) bool {
+	return g.Phase == election.PhaseIdle && Of(g.Unfit).MayPreventService()
+}
 
 // Faults returns the reports that mean that something is wrong with a node, in ascending order.
 func Faults() []election.Unfit {

@@ -28,3 +28,39 @@ func TestTableIsComplete(t *testing.T) {
 		}
 	}
 }
+
+func TestReasonPredicates(t *testing.T) {
+	type answers struct{ blocksPreemption, mayPreventService, disqualifies bool }
+	all := answers{true, true, true}
+	for name, tc := range map[string]struct {
+		reason *Reason
+		want   answers
+	}{
+		"no reason":        {Of(0), answers{}},
+		"mere preference":  {&Reason{Effect: Avoided}, answers{blocksPreemption: true}},
+		"unproven service": {Of(election.UnfitCheckNotPassedYet), answers{blocksPreemption: true, mayPreventService: true}},
+		"no LAN":           {Of(election.UnfitNoLAN), all},
+		"other role":       {Of(election.UnfitRoleCheckFailed), all},
+		"backoff":          {Of(election.UnfitBackoff), all},
+		"no carrier":       {Of(election.UnfitNoCarrier), all},
+		"unknown reason":   {Of(math.MaxUint8), all},
+	} {
+		r := tc.reason
+		if got := (answers{r.BlocksPreemption(), r.MayPreventService(), r.Disqualifies()}); got != tc.want {
+			t.Errorf("%s: the predicates return %+v, want %+v", name, got, tc.want)
+		}
+	}
+}
+
+func TestIsUnableToServe(t *testing.T) {
+	for state, want := range map[election.GroupState]bool{
+		{Phase: election.PhaseIdle}:                                      false,
+		{Phase: election.PhaseIdle, Unfit: election.UnfitNoCarrier}:      true,
+		{Phase: election.PhaseIdle, Unfit: election.UnfitBackoff}:        true,
+		{Phase: election.PhaseServing, Unfit: election.UnfitCheckFailed}: false,
+	} {
+		if got := IsUnableToServe(state); got != want {
+			t.Errorf("IsUnableToServe(phase %v, reason %q) = %t, want %t", state.Phase, state.Unfit, got, want)
+		}
+	}
+}

@@ -27,6 +27,6 @@ func (s *NodeState) CanTakeOver(g fsm.Group, n fsm.Node) bool {
 	if !eligibility.IsAllowed(s.State, n, &g) || p.Applied < s.State.Assignments[g.Name].Epoch {
 		return false
 	}
-	effect := eligibility.Of(p.Groups[g.Name].Unfit).Effect
-	return !p.Health.Stopping && s.ReceivesFrom(n.ID) && effect <= eligibility.Avoided
+	reason := eligibility.Of(p.Groups[g.Name].Unfit)
+	return !p.Health.Stopping && s.ReceivesFrom(n.ID) && !reason.Disqualifies()
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/agent/core/service"
+	"github.com/quorate/quorate/internal/eligibility"
 	"github.com/quorate/quorate/internal/nodestatus"
 )
 
@@ -190,7 +191,7 @@ func (b *serviceBackoff) wouldInterruptOwner() bool {
 	if !ok {
 		return false
 	}
-	isFailing := r.Unfit != 0 && r.Unfit != election.UnfitCheckNotPassedYet
+	isFailing := eligibility.Of(r.Unfit).Disqualifies()
 	return isFailing || slices.ContainsFunc(b.together, func(other *groupEnv) bool {
 		owner := other.assignment().Owner
 		return !owner.IsZero() && owner != b.assignment().Owner

@@ -115,7 +115,8 @@ func (m *Manager) wouldServeBetter(id fsm.InstanceID, own election.GroupState) b
 		return false
 	}
 	if own.Phase == election.PhaseServing {
-		return report.Unfit == 0 && report.Checks.Trend != election.TrendDoubtful
+		// This is stricter than placement, because the group cannot come back during the cut.
+		return !eligibility.Of(report.Unfit).MayPreventService() && report.Checks.Trend != election.TrendDoubtful
 	}
 	return report.Unfit.MayServe()
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/eligibility"
 )
 
 // A host that is cut off from the other hosts is known to them only through the witness, and a shared
@@ -74,7 +75,7 @@ func (m *Manager) ownsOnlyUnservableGroups(groups []election.GroupState) bool {
 
 // isUnservable reports whether this host owns the group with the state g, and is ineligible for it.
 func (m *Manager) isUnservable(g election.GroupState) bool {
-	return g.Phase == election.PhaseIdle && g.Unfit != 0 && m.shared.GroupOwner(g.Group) == m.shared.Self.ID
+	return eligibility.IsUnableToServe(g) && m.shared.GroupOwner(g.Group) == m.shared.Self.ID
 }
 
 // sharedWitnessReachesAnotherHost reports whether a shared witness receives from another host. A
