@@ -198,6 +198,8 @@ func TestRoutineOperations(t *testing.T) {
 			t.Parallel()
 			eventually.Passes(t, func(t *testing.T, retry eventually.RetryFunc) {
 				s := newSite(t, sh)
+				judge := must.Get(s.lab.AddHost("judge", 102))(t)
+				lab.ForbidTwoOwners(t, must.Get(judge.StartProbe(lab.VIP4.Addr(), lab.DefaultPeriod, 0))(t))
 				var violations []string
 				for _, op := range operations {
 					violations = append(violations, s.observe(op).violations(op)...)

@@ -137,6 +137,7 @@ func NewCluster(ctx context.Context, l *Lab, opt ClusterOptions) (*Cluster, erro
 	if err := c.startObservers(); err != nil {
 		return nil, fmt.Errorf("start the observers: %w", err)
 	}
+	l.addCluster(c)
 	return c, nil
 }
 

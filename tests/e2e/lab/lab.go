@@ -86,6 +86,7 @@ type Lab struct {
 
 	mu             sync.Mutex
 	hosts          []*Host
+	clusters       []*Cluster
 	procs          []*Process
 	closers        []func()
 	finalizers     []func() error

@@ -13,6 +13,7 @@ import (
 
 // NewForTest cleans up after killed test runs, and returns a lab that is closed when the test ends.
 // The lab's directory is kept if the test fails. NewForTest skips the test unless it runs as root.
+// The test fails when it ends if two nodes of a Cluster have ever served a VIP at once.
 func NewForTest(t testing.TB) *Lab {
 	t.Helper()
 	if os.Geteuid() != 0 {
@@ -26,6 +27,7 @@ func NewForTest(t testing.TB) *Lab {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
+		l.checkClusters(t)
 		if err := l.Close(); err != nil {
 			t.Error(err)
 		}

@@ -142,9 +142,5 @@ func compare(original, imported *site, opts ...cmp.Option) (want state, diff str
 func forbidTwoOwners(s *site) {
 	judge := must.Get(s.lab.AddHost("judge", 102))(s.t)
 	probe := must.Get(judge.StartProbe(lab.VIP4.Addr(), clientPeriod, 0))(s.t)
-	s.t.Cleanup(func() {
-		if overlaps := lab.Overlaps([]lab.Trace{probe.Trace()}); len(overlaps) > 0 {
-			s.t.Errorf("two nodes answered for %s for %v, want never", lab.VIP4.Addr(), lab.TotalLength(overlaps))
-		}
-	})
+	lab.ForbidTwoOwners(s.t, probe)
 }

@@ -23,11 +23,7 @@ const fastProbes = time.Millisecond
 func startSecondProbe(t *testing.T, c *lab.Cluster, addr netip.Addr, period time.Duration) *lab.Probe {
 	t.Helper()
 	p := must.Get(c.Probes4[0].Host().StartProbe(addr, period, 1))(t)
-	t.Cleanup(func() {
-		if spans := lab.Overlaps([]lab.Trace{p.Trace()}); len(spans) > 0 || p.Err() != nil {
-			t.Errorf("the probe for %v saw two owners at %v and has the error %v, want neither", addr, spans, p.Err())
-		}
-	})
+	lab.ForbidTwoOwners(t, p)
 	return p
 }
 

@@ -73,6 +73,7 @@ func newPairCluster(t *testing.T, r row) *pairCluster {
 	for i, g := range pairGroups {
 		for _, a := range c.addresses(i) {
 			p := must.Get(judge.StartProbe(a.Addr(), 4*lab.DefaultPeriod, 0))(t)
+			lab.ForbidTwoOwners(t, p)
 			c.probes[g] = append(c.probes[g], p)
 		}
 	}
@@ -268,14 +269,6 @@ func (c *pairCluster) run(t *testing.T, retry eventually.RetryFunc) {
 		must.Do(t, n.Start())
 	}
 	c.waitSettled(t)
-	for g, probes := range c.probes {
-		for _, p := range probes {
-			if both := lab.Overlaps([]lab.Trace{p.Trace()}); len(both) > 0 || p.Err() != nil {
-				t.Errorf("the probe of group %s saw two owners at %v and has the error %v, want neither",
-					g, both, p.Err())
-			}
-		}
-	}
 }
 
 // owners returns the host that currently holds each group. The name is empty unless exactly one

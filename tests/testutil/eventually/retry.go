@@ -43,7 +43,8 @@ type Parent interface {
 // Passes runs a test until an attempt completes without calling its RetryFunc, and fails if all
 // maxAttempts attempts call it. It is for tests that depend on a short lease or on the timers of
 // another program. Failures that load cannot explain, such as two owners, must be reported through
-// testing.T as usual and are not retried.
+// testing.T as usual and are not retried. Check for them in a cleanup function, as the lab does, so
+// that an attempt that returns early cannot skip the check.
 func Passes(t Parent, run func(*testing.T, RetryFunc)) {
 	t.Helper()
 	for n := 1; ; n++ {

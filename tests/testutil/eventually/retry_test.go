@@ -56,6 +56,25 @@ type subtestRecorder struct {
 
 func (r *subtestRecorder) Run(name string, f func(*testing.T)) bool { return r.t.Run(name, f) }
 
+// A failingParent is a recorder that reports each of its subtests as failed.
+type failingParent struct{ subtestRecorder }
+
+func (p *failingParent) Run(name string, f func(*testing.T)) bool {
+	p.t.Run(name, f)
+	return false
+}
+
+func TestPasses_failureIsFinal(t *testing.T) {
+	attempts := 0
+	Passes(&failingParent{subtestRecorder{recorder: recorder{TB: t}, t: t}}, func(_ *testing.T, retry RetryFunc) {
+		attempts++
+		retry("a stall")
+	})
+	if attempts != 1 {
+		t.Errorf("Passes made %d attempts of a test that fails and also asks for a retry, want 1", attempts)
+	}
+}
+
 func TestRetryStalled(t *testing.T) {
 	for name, tc := range map[string]struct {
 		takes     time.Duration
