@@ -110,6 +110,7 @@ func (bt *beforeActiveTest) moveSlowly() {
 	bt.remove("hold-backup")
 	bt.awaitHook(next, "before_active")
 	pause(maxDownTimer)
+	bt.checkNoNodeServes(released)
 	if bt.watch.WasActive(began, lab.Now()) {
 		bt.retry("keepalived left Backup during the hooks; its adverts: %+v", bt.watch.Adverts(began, lab.Now()))
 	} else {
@@ -119,13 +120,26 @@ func (bt *beforeActiveTest) moveSlowly() {
 	bt.awaitServedByCluster()
 }
 
-// checkVIPsDownSince verifies that no node has a VIP, and that no host has replied for one.
+// checkVIPsDownSince verifies that no host has replied for a VIP.
 func (bt *beforeActiveTest) checkVIPsDownSince(since lab.Instant) {
 	t := bt.t
 	t.Helper()
 	for _, p := range bt.probes() {
 		if p.Trace().HasReplySince(since) {
 			t.Errorf("a host replied for %s before before_active had finished, want no replies", p.Target())
+		}
+	}
+}
+
+// checkNoNodeServes verifies that no node has a VIP, or has replied for one from its own MAC
+// address. Unlike checkVIPsDownSince, it also applies while keepalived is Active.
+func (bt *beforeActiveTest) checkNoNodeServes(since lab.Instant) {
+	t := bt.t
+	t.Helper()
+	isFromNode := func(r lab.Reply) bool { return r.Sent >= since && bt.cluster.Node(r.Host) != nil }
+	for _, p := range bt.probes() {
+		if slices.ContainsFunc(p.Trace().Replies, isFromNode) {
+			t.Errorf("a node replied for %s before before_active had finished, want no replies", p.Target())
 		}
 	}
 	for _, n := range bt.cluster.Nodes {
@@ -150,7 +164,9 @@ func (bt *beforeActiveTest) failEverywhere() {
 	until(t, "a node retries before_active", time.Minute, func() bool {
 		return strings.Contains(bt.read("began"), "before_active")
 	})
+	retried := lab.Now()
 	pause(2 * failoverInterval)
+	bt.checkNoNodeServes(retried)
 	if got := bt.countVIPs(bt.router); got != 2 {
 		bt.retry("keepalived has %d VIPs during a retry of before_active, want it to keep both", got)
 	}

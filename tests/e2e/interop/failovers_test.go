@@ -47,7 +47,6 @@ type failoverTest struct {
 	cluster *lab.Cluster
 	router  *lab.Host
 	watch   *lab.VRRPWatch
-	worst   time.Duration // the longest time for which two hosts served a VIP at once
 }
 
 func testFailovers(t *testing.T, start func(*testing.T, *lab.Host) peer) {
@@ -84,7 +83,12 @@ func failOver(t *testing.T, retry eventually.RetryFunc, start func(*testing.T, *
 	ft.failovers(began)
 	ft.loseCluster("stopped", ft.stopAll)
 	ft.loseCluster("killed", ft.killAll)
-	t.Logf("longest overlap %v, with an advert interval of %v", ft.worst, failoverInterval)
+	// The lab forbids any overlap between two nodes. This limit is for the outside router.
+	worst := longestSpan(ft.overlaps(began, lab.Now()))
+	t.Logf("longest overlap %v, with an advert interval of %v", worst, failoverInterval)
+	if limit := failoverInterval + loadSlack; worst > limit {
+		t.Errorf("two hosts served a VIP at once for %v, want at most %v", worst, limit)
+	}
 	for _, n := range ft.cluster.Nodes {
 		checkNoPanic(t, n.Process())
 	}
@@ -152,11 +156,6 @@ func (ft *failoverTest) loseCluster(how string, stop func() error) {
 	overlap := longestSpan(ft.overlaps(from, lab.Now()))
 	ft.t.Logf("cluster restarted: healthy after %v; longest overlap %v",
 		lab.Now().Sub(back).Round(time.Millisecond), overlap)
-	if overlap > failoverInterval+loadSlack {
-		ft.t.Errorf("cluster %s and restarted: two hosts served a VIP at once for %v, want at most %v",
-			how, overlap, failoverInterval+loadSlack)
-	}
-	ft.worst = max(ft.worst, overlap)
 	settled := lab.Now()
 	pause(2 * failoverInterval)
 	if last := ft.watch.Adverts(settled, lab.Now()); len(last) > 0 {

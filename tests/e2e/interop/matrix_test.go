@@ -86,7 +86,7 @@ func (n *network) addBackupPeer() {
 	n.configurePeer(n.rows, lowPriority, nil)
 	from := lab.Now()
 	pause(maxDownTimer + time.Second)
-	n.checkOnlyActive(n.rows, n.quorateSide(), from, lab.Now())
+	n.checkQuorateActive(from)
 	n.pass(n.rows, "")
 }
 
@@ -124,7 +124,7 @@ func (n *network) raisePeerPriority() {
 	n.pass(others, "")
 	n.begin(peerActive)
 	pause(maxDownTimer + time.Second)
-	n.checkOnlyActive(n.rows, n.peerSide(), n.start, lab.Now())
+	n.checkPeerActive(n.rows, n.start, lab.Now())
 	// The peer's adverts must decode to what was configured.
 	for _, r := range n.rows {
 		want := advertOf(r.virtual, highPriority)
@@ -146,6 +146,9 @@ func (n *network) losePeer() {
 	took := n.awaitDuringPartition(n.quorateSide(), "quorate takes over from the isolated peer", isolated,
 		maxDownTimer+timerSlack)
 	for r, d := range took {
+		if delivered := n.advertTimes(r.virtual, n.peerSide(), 0, isolated); len(delivered) > 0 {
+			n.checkStaysBackup(r, isolated, slices.Max(delivered).Add(3*r.virtual.interval))
+		}
 		if least := downTimer(r.virtual, quoratePriority) - r.virtual.interval - 2*probeInterval; d < least {
 			n.fail(r, "quorate served the VIP %v after the peer was isolated, want at least %v", d, least)
 		}
@@ -208,7 +211,7 @@ func (n *network) equalPriority() {
 	n.configurePeer(n.rows, quoratePriority, nil)
 	from := lab.Now()
 	pause(maxDownTimer + time.Second)
-	n.checkOnlyActive(n.rows, n.quorateSide(), from, lab.Now())
+	n.checkQuorateActive(from)
 	must.Do(n.t, n.peerHost.Isolate())
 	isolated := lab.Now()
 	pause(maxDownTimer + intervalV2) // both are Active now, and adverts have revealed their addresses

@@ -29,7 +29,7 @@ const peerName = "peer"
 // and mode run on it concurrently, each with its own virtual router, because nearly all the time is
 // spent waiting for timers.
 type network struct {
-	t        *testing.T
+	t        testing.TB
 	rows     []*row
 	quorate  *fleet
 	peerHost *lab.Host // the peer's host
@@ -38,14 +38,16 @@ type network struct {
 	start    lab.Instant // when the current scenario began
 	scenario scenario
 
+	heartbeat *heartbeat // of a standalone router; nil for a cluster
+
 	failures []string             // one message for each failed cell, with the captured packets
 	retry    eventually.RetryFunc // receives the failures when the test ends; nil fails the test
 }
 
 // runWithRetries calls run, and repeats it after a failure, because on a busy machine real routers
-// miss their VRRP timers. All scenarios must pass in the same attempt, and two hosts that serve a
-// VIP for too long fail the test at once. TestMatrixTimeBounds in vrrpcompat checks the exact
-// bounds in virtual time.
+// miss their VRRP timers. All scenarios must pass in the same attempt. Two hosts that serve a VIP
+// for too long, and the checks in safety_test.go, fail the test at once. TestMatrixTimeBounds in
+// vrrpcompat checks the exact bounds in virtual time.
 func runWithRetries(t *testing.T, run func(t *testing.T) *network) {
 	t.Helper()
 	eventually.Passes(t, func(t *testing.T, retry eventually.RetryFunc) { run(t).retry = retry })
@@ -121,7 +123,11 @@ func assembleAt(t *testing.T, k peerKind, m mode, at numbering, rows []*row, lea
 		n.peer = startFRR(t, n.peerHost)
 	}
 	n.wire = watchWire(t, addHost(t, l, "judge", proberNumber), append(hosts[:size:size], n.peerHost), probed)
+	t.Cleanup(n.checkOneNodeServes)
 	n.quorate = newFleet(t, l, m, hosts, n.peerHost, lease, all)
+	if m == standalone {
+		n.heartbeat = startHeartbeat(t, n.quorate.nodes[0])
+	}
 	t.Cleanup(func() {
 		for _, node := range n.quorate.nodes {
 			checkNoPanic(t, node.proc)
@@ -303,7 +309,7 @@ func (n *network) firstReply(v virtualRouter, by side, since lab.Instant) lab.In
 	return lab.Now()
 }
 
-// checkOverlap fails the rows in which two hosts have served the VIP at once for longer than
+// checkOverlap fails the test if two hosts have served the VIP of a row at once for longer than
 // allowed since the given time. It returns the longest overlap of all rows.
 func (n *network) checkOverlap(rows []*row, since lab.Instant, allowed func(*row) time.Duration) (worst time.Duration) {
 	n.t.Helper()
@@ -311,9 +317,7 @@ func (n *network) checkOverlap(rows []*row, since lab.Instant, allowed func(*row
 	for _, r := range rows {
 		overlap := longestOverlap(n.wire.probesBetween(r.virtual.addresses[0].Addr(), since, lab.Now()))
 		if limit := allowed(r); overlap > limit+loadSlack {
-			n.t.Errorf("%v, scenario %q: two hosts served the VIP at once for %v, want at most %v",
-				r, n.scenario, overlap, limit)
-			n.fail(r, "two hosts served the VIP at once for too long")
+			n.failUnsafe(r, "two hosts served the VIP at once for %v, want at most %v", overlap, limit)
 		}
 		worst = max(worst, overlap)
 	}
@@ -345,6 +349,24 @@ func partitionOverlap(r *row) time.Duration {
 		return r.virtual.interval + time.Second
 	}
 	return r.virtual.interval
+}
+
+// checkPeerActive checks that only the peer was Active in [from, to].
+func (n *network) checkPeerActive(rows []*row, from, to lab.Instant) {
+	n.t.Helper()
+	for _, r := range rows {
+		n.checkStaysBackup(r, from, to)
+	}
+	n.checkOnlyActive(rows, n.peerSide(), from, to)
+}
+
+// checkQuorateActive checks that only quorate has been Active since the given time. A stall can
+// explain a takeover by the peer, but quorate's next advert must end the overlap.
+func (n *network) checkQuorateActive(since lab.Instant) {
+	n.t.Helper()
+	_, responsive := split(n.rows, func(r *row) bool { return n.routerStalled(r.virtual, since, lab.Now()) })
+	n.checkOverlap(responsive, since, peerTakeoverOverlap)
+	n.checkOnlyActive(n.rows, n.quorateSide(), since, lab.Now())
 }
 
 // checkOnlyActive fails the rows in which a host outside the side sent an advert or served the VIP
@@ -384,6 +406,15 @@ func (n *network) checkSteady(r *row, adverts []vrrpPacket, probes []probe, from
 		n.fail(r, "the VIP was down for %v (%d probes sent), want at most %v and at least one probe",
 			gap, len(probes), r.virtual.interval+loadSlack)
 	}
+}
+
+// quorateProbes returns the probes for a VIP in [from, to], without the peer's replies.
+func (n *network) quorateProbes(vip netip.Addr, from, to lab.Instant) []probe {
+	probes := n.wire.probesBetween(vip, from, to)
+	for i := range probes {
+		probes[i].by = slices.DeleteFunc(probes[i].by, n.peerSide())
+	}
+	return probes
 }
 
 // advertisers returns the hosts of a side that sent adverts in [from, to].

@@ -81,6 +81,7 @@ func preempt(t *testing.T) *network {
 	must.Do(t, n.quorate.start(t.Context()))
 	took := n.await([]*row{later}, n.quorateSide(), "quorate takes over after the preempt delay", from,
 		delay+maxDownTimer+timerSlack)
+	n.checkStaysBackup(later, from, from.Add(delay))
 	if took[later] < delay { // also happens if keepalived stalls for longer than quorate's down timer
 		n.fail(later, "quorate served the VIP %v after its start, want at least the preempt delay of %v",
 			took[later], delay)
@@ -88,7 +89,7 @@ func preempt(t *testing.T) *network {
 	overlap := n.checkOverlap(n.rows, from, oneInterval)
 	t.Logf("with preempt: %v quorate served after %v; longest overlap %v", delay, took[later], overlap)
 	pause(maxDownTimer)
-	n.checkOnlyActive([]*row{never}, n.peerSide(), from, lab.Now())
+	n.checkPeerActive([]*row{never}, from, lab.Now())
 	stopped := lab.Now()
 	must.Do(t, n.peer.stop())
 	n.await(n.rows, n.quorateSide(), "quorate is Active after keepalived's shutdown", stopped, maxDownTimer+timerSlack)

@@ -60,10 +60,7 @@ func (n *network) checkUndisturbed(r *row, v virtualRouter, since lab.Instant) {
 	}
 	isFromPeer := func(p vrrpPacket) bool { return p.host == peerName }
 	adverts := slices.DeleteFunc(n.wire.advertsBetween(v.vrid, since, now), isFromPeer)
-	probes := n.wire.probesBetween(v.addresses[0].Addr(), since, now)
-	for i := range probes {
-		probes[i].by = slices.DeleteFunc(probes[i].by, n.peerSide())
-	}
+	probes := n.quorateProbes(v.addresses[0].Addr(), since, now)
 	n.checkSteady(r, adverts, probes, since, now)
 }
 
@@ -182,6 +179,9 @@ func (n *network) wrongInterval() {
 	n.checkRejected(all, before, from, maxDownTimer+4*peerInterval+timerSlack)
 	pause(peerInterval + intervalV2)
 	now := lab.Now()
+	for _, r := range slow {
+		n.checkStaysBackup(r, n.firstPeerAdvert(r, from).Add(peerInterval), now)
+	}
 	for _, r := range v3 {
 		yielded := n.firstPeerAdvert(r, from).Add(r.virtual.interval)
 		if hosts := n.advertisers(r.virtual, n.quorateSide(), yielded, now); len(hosts) > 0 {
