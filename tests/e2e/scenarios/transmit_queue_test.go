@@ -65,7 +65,7 @@ func TestQueue(t *testing.T) {
 }
 
 // moveWithFullQueue moves the group away from an owner whose queue is full. It returns an error if
-// the group came back, because the old owner's later frames then prove nothing.
+// the group came back, because only the old owner's queued replies can then be judged.
 func moveWithFullQueue(t *testing.T, c *lab.Cluster) error {
 	owner := ownerOf(t, c)
 	stop := flood(t, owner.Host, c.Client)
@@ -78,12 +78,29 @@ func moveWithFullQueue(t *testing.T, c *lab.Cluster) error {
 	violation := checkFrameOrder(t, c, owner.Host, from)
 	waitHealthy(t, c)
 	if strings.Contains(readLog(t, owner.Process())[logOffset:], "vip active") {
+		checkQueuedReplies(t, c, owner.Host, from)
 		return fmt.Errorf("%s activated the group again after the move, want it to stay on the new owner", owner.Name)
 	}
 	if violation != nil {
 		t.Error(violation)
 	}
 	return nil
+}
+
+// checkQueuedReplies fails the test if a reply of the previous owner arrived after the next owner's
+// first frame, although its request preceded that frame. A return of the group cannot explain that.
+func checkQueuedReplies(t *testing.T, c *lab.Cluster, was *lab.Host, from lab.Instant) {
+	t.Helper()
+	_, next := handoverTimes(c, was, from)
+	for _, p := range outsideProbes(c) {
+		for _, a := range p.TraceBetween(next, lab.Now()).Replies {
+			if a.Host == was.Name && a.Seq >= 0 && a.Sent < next {
+				t.Errorf("a queued reply of the previous owner %s arrived %v after the next owner's first frame, want it before",
+					was.Name, a.At.Sub(next))
+				return
+			}
+		}
+	}
 }
 
 // checkFrameOrder returns an error unless the last frame of the previous owner preceded the first
