@@ -79,8 +79,8 @@ election: raft
 fence: bpf
 
 # How long an unreachable owner may keep its VIPs, and therefore the approximate failover time. An
-# owner that is paused for longer loses its VIPs. (50ms to 30s; at least 3s with fence: lifetime;
-# default: 250ms, or 3s with fence: lifetime)
+# owner that is paused for longer than lease minus renew can lose its VIPs. (50ms to 30s; at least
+# 3s with fence: lifetime; default: 250ms, or 3s with fence: lifetime)
 lease: 250ms
 
 # The interval between lease renewals, and between the heartbeats of all nodes. (5ms to 15s; at most
@@ -105,7 +105,7 @@ socket: /run/quorate/quorate.sock
 # group on this node.
 # fifo: /run/quorate/notify.fifo
 
-# Logging settings. Logs are written to standard error.
+# Logging settings. Logs go to the journal under systemd, and otherwise to standard error.
 log:
   # The minimum level of logged messages. (debug, info, warn or error; default: info)
   level: info
@@ -236,8 +236,8 @@ vips:
     # Connection draining: after a planned move, established TCP connections continue on the
     # previous owner for up to this long, while new ones go to the new owner. Both hosts serve
     # clients during that time, so never use it for a database primary. (1s to 24h; not with
-    # reset_connections: false, announce: bgp or vmac; default: connections are reset; 10m with
-    # keep_connections_on_failover)
+    # reset_connections: false, announce: bgp, vmac or a before_active hook; default: connections
+    # are reset; 10m with keep_connections_on_failover)
     # keep_connections: 10m
     # How a new owner announces the VIPs: bgp, or the gratuitous ARP settings for the LAN.
     # May also be a mapping, {by: …, repeat: …}:

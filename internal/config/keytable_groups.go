@@ -203,7 +203,7 @@ var groupKeys = &section{path: "vips.NAME", foreignKeyHints: map[string]string{
 		clusterOnly:  "VRRP routers do not relay connections",
 		commentedOut: true,
 		example:      "10m",
-		constraints:  "not with reset_connections: false, announce: bgp or vmac",
+		constraints:  "not with reset_connections: false, announce: bgp, vmac or a before_active hook",
 		doc: "connection draining: after a planned move, established TCP connections continue on the previous owner " +
 			"for up to this long, while new ones go to the new owner. Both hosts serve clients during that time, " +
 			"so never use it for a database primary",

@@ -113,7 +113,7 @@ var lanCatalog = map[finding.ID]catalogEntry{
 	finding.LANLoss: {
 		cause: "An interface that carries VIPs keeps losing packets to or from other nodes on its LAN, or a " +
 			"switch's storm control drops broadcasts. No group moves because of it. The warning ends about a " +
-			"minute after the repair.",
+			"minute after the repair, or up to 10 minutes after it with many nodes or LANs.",
 		impact: "clients lose packets while this node holds the VIPs",
 		advice: "check the cable, NIC and switch port for errors and congestion (`ip -s link`); " +
 			"`quorate drain NODE` moves the VIPs off a bad link",
