@@ -229,10 +229,10 @@ func (m *hookModel) afterIteration(h *host) {
 // so unsettledReason covers the services that it has inherited.
 func (m *hookModel) checkStopFollows(s *service) {
 	d := &s.daemon
-	hasLeft := d.leftAt == 0 && d.hasRun() && s.needsStop() && !m.hasLease(s)
+	hasLeft := d.leftAt == 0 && s.needsStop() && !m.hasLease(s)
 	if hasLeft && s.mayRunUnowned() {
 		d.unowned = true
-	} else if hasLeft {
+	} else if hasLeft && d.hasRun() {
 		d.leftAt = m.w.now
 		if s.isBusy() {
 			m.coverage[caseLeftDuringHook]++
