@@ -25,8 +25,8 @@ func LeaseNote(root fs.FS, cfg *config.Config) string {
 	if cfg.Lease > config.DefaultLease || len(cfg.Peers) < 2 || !isVirtualMachine(root) {
 		return ""
 	}
-	return fmt.Sprintf("this host is a virtual machine: a pause longer than the lease (%s), as during a snapshot or "+
-		"live migration, causes a failover. A longer lease tolerates such pauses but fails over more slowly. "+
+	return fmt.Sprintf("this host is a virtual machine: a pause of most of the lease (%s), as during a snapshot or "+
+		"live migration, can cause a failover. A longer lease tolerates such pauses but fails over more slowly. "+
 		"To set one, run `quorate init --undo` before other nodes join, and repeat init with --lease 2s, for example; "+
 		"see \"Choosing the lease\" in docs/failover.md", config.FormatDuration(cfg.Lease))
 }
