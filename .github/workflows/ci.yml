@@ -92,7 +92,7 @@ jobs:
     name: make seeds
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-24.04
-    timeout-minutes: 240 # make seeds disables the timeout of go test
+    timeout-minutes: 360 # make seeds disables the timeout of go test
     steps:
       - uses: actions/checkout@v6
         with:

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"slices"
 	"testing"
 	"time"
@@ -173,7 +174,7 @@ func (s availabilitySetup) runAndCompare(t *testing.T, seed uint64, trace bool, 
 	for len(with) > 0 && !with[len(with)-1].exceedsMargin() {
 		with = with[:len(with)-1] // the property holds whatever one network does
 	}
-	if c.Failure() != "" || len(with) == 0 {
+	if c.violation() != "" || len(with) == 0 {
 		return c, nil
 	}
 
@@ -187,11 +188,13 @@ func (s availabilitySetup) runAndCompare(t *testing.T, seed uint64, trace bool, 
 		}
 	})
 	twin.monitor.trace = slices.Concat(c.Trace(), []string{"THE SAME CLUSTER WITHOUT THE SECOND NETWORK"}, twin.Trace())
+	twin.monitor.firstMiss = cmp.Or(c.monitor.firstMiss, twin.monitor.firstMiss)
 	return twin, skipped
 }
 
 // compare checks the differential property for an episode, with one network and with the given two. It
-// returns the groups that it had to skip.
+// returns the groups that it had to skip. An exceeded margin is only a miss, because property 1 has
+// already judged whether the nodes could have ended the outage.
 func (o *availabilityOracle) compare(layout NetworkLayout, one, two episodeResult) (skipped []string) {
 	for i, g := range o.groups {
 		without, with := one.groups[i], two.groups[i]

@@ -5,7 +5,7 @@
 // All randomness comes from one seed, so a seed reproduces its run exactly. A World is a cluster
 // and its environment. Each host has its own drifting clocks, and "true time" means the World's
 // reference clock. A monitor inspects every kernel in true time and records each safety violation.
-// A run that stays safe and heals by itself, but exceeds a bound, has a miss; see misses.go.
+// A run that stays safe and heals by itself, but exceeds a bound, has a miss; see package misses.
 // A Chaos is a run with random faults of every kind, and a Story is a scripted scenario. Either can
 // record a trace of what happened. With Env.Hooks, hook programs take time, fail and hang, and the
 // monitor also knows the true state of the services that they control. An oracle in the tests

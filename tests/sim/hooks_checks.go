@@ -230,7 +230,7 @@ func (m *hookModel) afterIteration(h *host) {
 func (m *hookModel) checkStopFollows(s *service) {
 	d := &s.daemon
 	hasLeft := d.leftAt == 0 && s.needsStop() && !m.hasLease(s)
-	if hasLeft && s.mayRunUnowned() {
+	if hasLeft && s.mayRunUnowned() { // also for a service that the daemon has inherited
 		d.unowned = true
 	} else if hasLeft && d.hasRun() {
 		d.leftAt = m.w.now

@@ -44,7 +44,7 @@ func TestCommonLANRepairMovesNothing(t *testing.T) {
 		c.setNetworkFault(pathstate.First, networkFault{})
 		c.Run(10 * time.Second)
 		if after := c.newestState().Assignments["web"]; after != before || c.Holder(0) != owner {
-			c.wantHealing(nil, "after the repair, the assignment = %+v, want still %+v, and n1 to hold the VIP",
+			c.wantHealing("after the repair, the assignment = %+v, want still %+v, and n1 to hold the VIP",
 				after, before)
 		}
 		return c

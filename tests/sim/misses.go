@@ -8,16 +8,18 @@ import (
 	"github.com/quorate/quorate/internal/util/mapsx"
 )
 
-// A miss is a missed target that leaves the cluster safe and heals by itself: an outage that exceeds
-// its bound, a needless move, or another successor than the forecast one. Unlike a violation, a miss
-// does not end the run, so it cannot hide a later violation. A search of new seeds tolerates a few
-// misses, and all other tests tolerate none.
+// This file records misses, which package misses defines. Unlike a violation, a miss does not end the
+// run, so it cannot hide a later violation.
 
-// healTime is how long a cluster has to recover from a miss, while the faults stay as they are. What
-// is still wrong after that time is a violation.
-const healTime = time.Minute
+const (
+	// healTime is how long a cluster has to recover from a miss, while the faults stay as they are. What
+	// is still wrong after that time is a violation.
+	healTime = time.Minute
+	// restTime is how long a cluster must then stay at rest, so that a slowly circling group is noticed.
+	restTime = 32 * time.Second
+)
 
-// missf records a miss. Unless the miss is already over, the caller must check that it heals.
+// missf records a miss. The caller must make sure that a lasting outage still causes a violation.
 func (w *World) missf(format string, args ...any) {
 	msg := fmt.Sprintf(format, args...)
 	if w.monitor.missed[msg] {

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -9,15 +10,18 @@ import (
 	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
-// wantHealing records a miss of the first VIP. After healTime, one host must hold that VIP without
-// interruption. That host must not be failed, which may be nil.
-func (w *World) wantHealing(failed *host, format string, args ...any) {
+// wantHealing records a miss of the first VIP. After healTime, the cluster must keep one leader and one
+// holder for restTime. The holder must reach the client if any member does.
+func (w *World) wantHealing(format string, args ...any) {
 	w.missf(format, args...)
 	w.Run(healTime)
 	holder := w.Holder(0)
-	outages := len(w.monitor.outages)
-	w.Run(healedWatches * watchTime)
-	if holder == nil || holder == failed || w.Holder(0) != holder || len(w.monitor.outages) > outages {
+	changes := func() int { return len(w.monitor.outages) + w.monitor.elections }
+	before := changes()
+	w.Run(restTime)
+	reachesClient := func(h *host) bool { return w.reachesRouter(device, ipLayer, h) }
+	isAtRest := holder != nil && w.Holder(0) == holder && w.leader() != nil && changes() == before
+	if !isAtRest || !reachesClient(holder) && slices.ContainsFunc(w.members(), reachesClient) {
 		w.lastingf(format, args...)
 	}
 }
@@ -56,7 +60,7 @@ func TestLastingOutageIsViolation(t *testing.T) {
 		{"settled state", down, func(o *availabilityOracle) { o.judge(faultSet{}) }},
 		{"passing state", down, func(o *availabilityOracle) { o.pass(faultSet{}, 10*time.Second) }},
 		{"repair", down, (*availabilityOracle).repair},
-		{"first VIP", "late", func(o *availabilityOracle) { o.wantHealing(nil, "late") }},
+		{"first VIP", "late", func(o *availabilityOracle) { o.wantHealing("late") }},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			run := func(outage time.Duration) *Chaos {

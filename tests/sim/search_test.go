@@ -18,8 +18,7 @@ import (
 	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
-// The default numbers of seeds in the two test tiers. Both tiers add recordedSeeds. make seeds asks for
-// far more.
+// The default numbers of seeds in the two test tiers, without recordedSeeds. make seeds asks for far more.
 const (
 	shortSeeds = 48
 	longSeeds  = 480

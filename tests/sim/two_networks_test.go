@@ -142,7 +142,7 @@ func (c redundantCluster) wantUnnoticed(path pathstate.Path, f networkFault, d t
 	c.setNetworkFault(path, f)
 	c.Run(d)
 	if got := summarize(); got != want {
-		c.wantHealing(nil, "the %v network is %v, lease %v: cluster = %+v, want still %+v", path, f, c.lease, got, want)
+		c.wantHealing("the %v network is %v, lease %v: cluster = %+v, want still %+v", path, f, c.lease, got, want)
 	}
 }
 
@@ -178,7 +178,7 @@ func (c redundantCluster) wantReplaced(limit time.Duration, fault func(owner *ho
 	fault(owner)
 	c.Run(limit)
 	if h := c.Holder(0); h == nil || h == owner {
-		c.wantHealing(owner, "n%d has no successor after %v, want one; lease %v; networks %v",
+		c.wantHealing("n%d has no successor after %v, want one; lease %v; networks %v",
 			owner.i+1, limit, c.lease, c.net.faults)
 	}
 }

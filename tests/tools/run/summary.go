@@ -77,7 +77,7 @@ func (r *report) printMisses() {
 	if len(r.misses) == 0 {
 		return
 	}
-	fmt.Fprintf(r.out, "\n%d MISSED a target, but stayed safe and healed:\n", len(r.misses))
+	fmt.Fprintf(r.out, "\n%d MISSED a target, but stayed safe:\n", len(r.misses))
 	for _, miss := range r.misses {
 		fmt.Fprintf(r.out, "MISSED  %s: %s\n", miss.test, miss.reason)
 	}
