@@ -9,6 +9,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 func importText(text string) (*Result, error) {
@@ -37,6 +38,7 @@ const (
 )
 
 func TestTranslationLimits(t *testing.T) {
+	tier.Long(t)
 	for name, tc := range map[string]struct{ text, want string }{
 		"words": {"\n~SEQ(I, 2100) " + strings.Repeat("x ", 490),
 			"n1.conf:2: the configuration expands beyond the limit of 1000000 words"},

@@ -10,11 +10,13 @@ import (
 	"testing"
 
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // TestExamplesCompileOutside compiles the examples of the public packages in a module of their own,
 // which cannot import anything from internal.
 func TestExamplesCompileOutside(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	root := must.Get(filepath.Abs("../.."))(t)
 	dir := t.TempDir()

@@ -11,6 +11,7 @@ import (
 	"github.com/quorate/quorate/internal/cli/timing"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/tests/sim/raftmodel"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // A cutPair consists of two hosts and a shared witness. Each group has one VIP, whose index in
@@ -32,6 +33,9 @@ func forEachEditedCutPair(t *testing.T, owners []int, edit func(*fsm.Group), tes
 	for _, lease := range availabilityLeases {
 		for leader := range 2 {
 			t.Run(fmt.Sprintf("lease %v, n%d leads", lease, leader+1), func(t *testing.T) {
+				if lease != time.Second {
+					tier.Long(t)
+				}
 				for seed := range uint64(max(1, oracleSeeds()/48)) {
 					c := newCutPair(t, seed, lease, leader, owners, edit)
 					test(c)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 const (
@@ -154,6 +155,7 @@ func (c *testCluster) wantRegistered(h *host) {
 // TestCopiesBesideOriginals starts copies of all hosts where they can reach the running originals.
 // The copies must be reported for as long as they run, and must not disturb the cluster.
 func TestCopiesBesideOriginals(t *testing.T) {
+	tier.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 6, 1)
 		c.founders = 3

@@ -96,6 +96,7 @@ func TestReimagedHostsRejoin(t *testing.T) {
 // TestRejoinKeepsDrain reinstalls a drained host. Between its removal and its join, the other hosts
 // restart, and so elect a leader that knows of the drain only from its disk.
 func TestRejoinKeepsDrain(t *testing.T) {
+	tier.Long(t)
 	withAutoRejoin(t, 3, func(c *testCluster, _ *host) {
 		h := c.owner()
 		others := c.without(h)

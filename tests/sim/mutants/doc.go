@@ -1,7 +1,7 @@
 // Package mutants performs mutation testing of the safety rules. It disables each rule in turn and
 // requires that a test fails as a result.
 //
-//	export QUORATE_LONG_TESTS=1                         # otherwise only a sample is tested
+//	export QUORATE_LONG_TESTS=1                         # otherwise TestMutants is skipped
 //	go test ./tests/sim/mutants -run Mutants/each/NAME  # test one rule
 //	go test ./tests/sim/mutants -mutants update         # record new seeds
 //

@@ -40,24 +40,17 @@ const (
 	runTimeout = time.Hour
 )
 
-// shortSample lists the mutants of the short tier. TestChaos detects each of them in many seeds, so
-// they need only one binary, and a short search after a change has outdated the recorded seeds.
-var shortSample = []string{"recompute-start-each-renewal", "report-blocked-time", "majority-exceeds-half",
-	"record-each-lease", "close-fence-before-removing", "start-after-blocked", "use-requested-lease"}
-
 // TestMutants disables each safety rule in turn and requires a test to detect it. Only a reported
 // violation counts as detection. A mutant that fails to compile, hangs or panics does not count as
 // caught.
 func TestMutants(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	root := must.Get(filepath.Abs("../../.."))(t)
 	runner := newMutantRunner(t, root)
 	t.Run("each", func(t *testing.T) {
 		for _, m := range mutants {
 			t.Run(m.rule, func(t *testing.T) {
-				if !slices.Contains(shortSample, m.rule) {
-					tier.Long(t)
-				}
 				t.Parallel()
 				runner.check(t, m)
 			})
@@ -83,11 +76,6 @@ func TestMutantsMatchRules(t *testing.T) {
 		listed[m.rule] = true
 		if _, ok := rules[m.rule]; !ok {
 			t.Errorf("the mutants table lists rule %s, but no function is marked %s%s", m.rule, ruleMark, m.rule)
-		}
-	}
-	for _, name := range shortSample {
-		if !listed[name] {
-			t.Errorf("shortSample lists rule %s, but the mutants table does not", name)
 		}
 	}
 	for name, r := range rules {

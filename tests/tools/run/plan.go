@@ -216,5 +216,5 @@ func changedSteps(packages []string) []step {
 }
 
 func isSlow(pkg string) bool {
-	return pkg == smokePackage || pkg == "./tests/sim/mutants" || longOnly.MatchString(pkg)
+	return pkg == smokePackage || longOnly.MatchString(pkg)
 }
