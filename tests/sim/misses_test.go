@@ -1,11 +1,13 @@
 package sim
 
 import (
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/tests/testutil/tier"
 )
@@ -75,6 +77,29 @@ func TestLastingOutageIsViolation(t *testing.T) {
 			wantOutcome(t, run(time.Hour), tt.want, tt.want)
 		})
 	}
+}
+
+// TestLastingServiceOutageIsViolation partitions the network, which the serviceOracle takes for intact.
+func TestLastingServiceOutageIsViolation(t *testing.T) {
+	t.Parallel()
+	run := func(excess time.Duration) *Chaos {
+		s := serviceSetup{hosts: numVoters, lease: 3 * time.Second, doc: makeDocument(5*time.Second, 1)}
+		s.doc.Groups[0].VRRP = fsm.VRRP{}
+		o := newServiceOracle(s, rand.New(rand.NewPCG(1, 1)), 1, false)
+		defer o.Close()
+		o.judge()
+		o.begin("the hosts are cut from each other")
+		for i := range numVoters {
+			o.blockPair(i, (i+1)%numVoters)
+		}
+		limit := o.downtimeLimit(o.groups[0])
+		o.after(limit+excess, o.healNetwork)
+		o.pass(limit + 2*s.lease)
+		return &Chaos{World: o.World}
+	}
+	const want = "no service has worked"
+	wantOutcome(t, run(healTime/2), "", want)
+	wantOutcome(t, run(time.Hour), want, want)
 }
 
 func TestLateSettlingIsMiss(t *testing.T) {
