@@ -166,7 +166,7 @@ func TestReportRuns(t *testing.T) {
 	miss := runResult{miss: "late"}
 	for _, tt := range []struct {
 		name                  string
-		failed                []runResult // among 400 runs
+		failed                []runResult // among 200 runs
 		allow                 bool
 		wantErrors, wantAttrs int
 	}{
@@ -176,7 +176,7 @@ func TestReportRuns(t *testing.T) {
 		{name: "frequent misses", failed: []runResult{miss, miss, miss}, allow: true, wantErrors: 1, wantAttrs: 3},
 		{name: "a violation after a miss", failed: []runResult{{miss: "late", violation: "split brain"}}, allow: true, wantErrors: 1},
 	} {
-		results := make([]runResult, 400)
+		results := make([]runResult, 200)
 		copy(results, tt.failed)
 		r := &reportRecorder{TB: t}
 		reportRuns(r, results, tt.allow)

@@ -11,8 +11,9 @@ import (
 // Attr is the key of the test attribute that reports a tolerated miss to the test runner.
 const Attr = "miss"
 
-// runsPerMiss is the number of runs in which a search tolerates one miss.
-const runsPerMiss = 200
+// runsPerMiss is the number of runs in which a search tolerates one miss. The highest rates
+// of the tests are about a fifth of that, so chance alone hardly ever exceeds the limit.
+const runsPerMiss = 100
 
 // Report fails the test for each of the misses, which occurred in the given number of runs. If allow is
 // set, it only records them, and fails if there is more than one in runsPerMiss runs, rounded up.

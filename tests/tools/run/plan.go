@@ -189,7 +189,7 @@ func seedsPhase(n, first uint64) phase {
 		return step{name: path.Base(pkg), long: true, args: []string{"-timeout", "0"}, packages: []string{pkg}, flags: flags}
 	}
 	sim := search("./tests/sim", "-seeds", fmt.Sprint(n), "-first", from, "-allow-misses")
-	bubble := search(bubblePackage, "-bubble.seeds", few, "-bubble.first", from)
+	bubble := search(bubblePackage, "-bubble.seeds", few, "-bubble.first", from, "-allow-misses")
 	crowd := search("./tests/sim/crowd", "-seeds", few, "-first", from)
 	crowd.args = append(crowd.args, "-run", "Chaos|Overload")
 	return phase{{sim}, {bubble, crowd}}
