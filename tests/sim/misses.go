@@ -6,16 +6,15 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/util/mapsx"
+	"github.com/quorate/quorate/tests/sim/misses"
 )
 
 // This file records misses, which package misses defines. Unlike a violation, a miss does not end the
 // run, so it cannot hide a later violation.
 
 const (
-	// healTime is how long a cluster has to recover from a miss, while the faults stay as they are. What
-	// is still wrong after that time is a violation.
-	healTime = time.Minute
-	// restTime is how long a cluster must then stay at rest, so that a slowly circling group is noticed.
+	healTime = misses.HealTime
+	// restTime is how long a cluster must stay at rest after healTime, so that a slowly circling group is noticed.
 	restTime = 32 * time.Second
 )
 

@@ -158,9 +158,8 @@ type reportRecorder struct {
 	errors, attrs int
 }
 
-func (r *reportRecorder) Error(...any)          { r.errors++ }
-func (r *reportRecorder) Errorf(string, ...any) { r.errors++ }
-func (r *reportRecorder) Attr(string, string)   { r.attrs++ }
+func (r *reportRecorder) Error(...any)        { r.errors++ }
+func (r *reportRecorder) Attr(string, string) { r.attrs++ }
 
 func TestReportRuns(t *testing.T) {
 	miss := runResult{miss: "late"}

@@ -99,17 +99,22 @@ func runInParallel(t *testing.T, seeds []uint64, run func(seed uint64, trace boo
 // set and the misses are rare.
 func reportRuns(t testing.TB, results []runResult, allowMisses bool) {
 	var slowest time.Duration
-	var missed []string
+	missed := 0
 	for _, r := range results {
 		slowest = max(slowest, r.settleTime)
 		switch {
 		case r.violation != "":
 			t.Error(describeRun(t, r.seed, r.violation))
+		case r.miss != "" && !allowMisses:
+			t.Error(describeRun(t, r.seed, r.miss))
 		case r.miss != "":
-			missed = append(missed, describeRun(t, r.seed, r.miss))
+			missed++
+			misses.Record(t, describeRun(t, r.seed, r.miss))
 		}
 	}
-	misses.Report(t, missed, len(results), allowMisses)
+	if err := misses.CheckRate(missed, len(results)); err != nil {
+		t.Error(err)
+	}
 	t.Logf("%d runs; the slowest settled %v after the faults ended", len(results), slowest)
 }
 

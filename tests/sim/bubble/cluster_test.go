@@ -15,6 +15,7 @@ import (
 	"github.com/quorate/quorate/election/peerlink"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/cluster"
+	"github.com/quorate/quorate/tests/sim/misses"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -61,6 +62,7 @@ type scheduledAction struct {
 // newCluster creates n hosts without starting them. It must be called in a bubble. When the test
 // ends, every safety violation fails it, except those that it has passed to excuseViolations.
 func newCluster(t *testing.T, n int, seed uint64) *testCluster {
+	numRuns.Add(1)
 	c := &testCluster{
 		t:        t,
 		seed:     seed,
@@ -169,18 +171,25 @@ func (c *testCluster) run(d time.Duration) {
 	}
 }
 
-// await advances time until ok returns true, and returns the elapsed time. It fails the test after
-// bound. what completes the phrase "waiting for".
+// await advances time until ok returns true, and returns the elapsed time. More than bound is a miss, and
+// a further misses.HealTime fails the test. what completes the phrase "waiting for".
 func (c *testCluster) await(what string, bound time.Duration, ok func() bool) time.Duration {
 	c.t.Helper()
 	began := c.checker.now()
+	isLate := false
 	for !ok() {
-		if c.checker.now()-began >= bound {
-			c.fail("timed out after %v waiting for %s", bound, what)
+		waited := c.checker.now() - began
+		if waited >= bound+misses.HealTime {
+			c.fail("timed out after %v waiting for %s", waited, what)
 		}
+		isLate = waited >= bound
 		c.run(time.Millisecond)
 	}
-	return c.checker.now() - began
+	took := c.checker.now() - began
+	if isLate {
+		c.missf("waited %v for %s, want at most %v", took, what, bound)
+	}
+	return took
 }
 
 // fail prints the trace and ends the test.

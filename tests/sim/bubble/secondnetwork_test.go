@@ -238,7 +238,7 @@ func TestOwnerDiesWithNetwork(t *testing.T) {
 			limit = timing.CompoundFailover(lease, election.GraceWithBPFFence)
 		}
 		if took > limit {
-			c.fail("the network failed %v after the owner, and the failover took %v, want at most %v", lag, took, limit)
+			c.missf("the network failed %v after the owner, and the failover took %v, want at most %v", lag, took, limit)
 		}
 	})
 }

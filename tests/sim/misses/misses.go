@@ -4,8 +4,10 @@
 package misses
 
 import (
+	"fmt"
 	"strings"
 	"testing"
+	"time"
 )
 
 // Attr is the key of the test attribute that reports a tolerated miss to the test runner.
@@ -15,20 +17,19 @@ const Attr = "miss"
 // of the tests are about a fifth of that, so chance alone hardly ever exceeds the limit.
 const runsPerMiss = 100
 
-// Report fails the test for each of the misses, which occurred in the given number of runs. If allow is
-// set, it only records them, and fails if there is more than one in runsPerMiss runs, rounded up.
-func Report(t testing.TB, misses []string, runs int, allow bool) {
-	t.Helper()
-	if !allow {
-		for _, miss := range misses {
-			t.Error(miss)
-		}
-		return
+// HealTime is how long a cluster has to recover from a miss, while the faults stay as they are. What is
+// still wrong after that time always fails the test.
+const HealTime = time.Minute
+
+// Record reports a tolerated miss to the test runner.
+func Record(t testing.TB, miss string) {
+	t.Attr(Attr, strings.ReplaceAll(miss, "\n\t", "; ")) // an attribute cannot have several lines
+}
+
+// CheckRate returns an error if there is more than one miss in runsPerMiss runs, rounded up.
+func CheckRate(misses, runs int) error {
+	if limit := (runs + runsPerMiss - 1) / runsPerMiss; misses > limit {
+		return fmt.Errorf("%d misses in %d runs, want at most %d", misses, runs, limit)
 	}
-	for _, miss := range misses {
-		t.Attr(Attr, strings.ReplaceAll(miss, "\n\t", "; ")) // an attribute cannot have several lines
-	}
-	if limit := (runs + runsPerMiss - 1) / runsPerMiss; len(misses) > limit {
-		t.Errorf("%d of %d runs missed a target, want at most %d; the first: %s", len(misses), runs, limit, misses[0])
-	}
+	return nil
 }
