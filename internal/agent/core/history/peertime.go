@@ -19,7 +19,8 @@ const offsetSamples = 8
 
 // An offsetBounds tracks how far a peer's clock is ahead of this node's.
 type offsetBounds struct {
-	boot election.BootID
+	boot   election.BootID
+	latest election.Instant // the stamp of the latest sample, on the peer's clock
 	// A renewal was sent before it arrived, which gives a lower bound. It was sent after the time
 	// that it echoes, which gives an upper bound. Only voters get an echo.
 	lower, upper []time.Duration
@@ -47,10 +48,12 @@ func (b *offsetBounds) record(s *core.NodeState, r election.Renewal) {
 	if b.boot != r.Stamp.Boot {
 		*b = offsetBounds{boot: r.Stamp.Boot}
 	}
+	b.latest = r.Stamp.At
 	lower := r.Stamp.At.Sub(s.Now)
 	b.lower = appendSample(b.lower, lower)
 	if age, ok := echoAge(s, r); ok {
-		b.upper = appendSample(b.upper, lower+age+echoDrift(s, r))
+		// The peer advances the echo by its own clock while it receives nothing from this node.
+		b.upper = appendSample(b.upper, lower+age+driftDuring(s, r.ContactAge(s.Self.ID)))
 	} else {
 		b.upper = b.upper[:0]
 	}
@@ -66,10 +69,9 @@ func echoAge(s *core.NodeState, r election.Renewal) (time.Duration, bool) {
 	return max(0, age), ok && age > -maxDrift && age <= s.Since(s.StartedAt)
 }
 
-// echoDrift returns by how much an echo may have run ahead. The peer advances it by its own clock
-// while it receives nothing from this node. That is negligible for less than a lease.
-func echoDrift(s *core.NodeState, r election.Renewal) time.Duration {
-	silence := r.ContactAge(s.Self.ID)
+// driftDuring returns how far two clocks may have drifted apart while one node received nothing from
+// the other. That is negligible for less than a lease.
+func driftDuring(s *core.NodeState, silence time.Duration) time.Duration {
 	if silence < s.Lease {
 		return 0
 	}
@@ -97,5 +99,6 @@ func (r *Recorder) localTime(peer fsm.InstanceID, stamp election.Timestamp) elec
 	} else if r.shared.VoterLog.Last.Has(r.shared.Self.ID) {
 		return 0
 	}
+	offset += driftDuring(r.shared, stamp.At.Sub(b.latest)) // a release can be the first datagram after a cut
 	return max(0, min(r.shared.Now, stamp.At.Add(-offset)))
 }
