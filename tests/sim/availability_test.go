@@ -336,7 +336,7 @@ func TestKnownOutages(t *testing.T) {
 	t.Parallel()
 	for _, tt := range knownOutages {
 		t.Run(tt.name, func(t *testing.T) {
-			manyRuns(t, tier.Size(1, 4), func(seed uint64, trace bool) *Chaos {
+			fixedRuns(t, tier.Size(1, 4), func(seed uint64, trace bool) *Chaos {
 				s := tt.setup
 				s.lease = availabilityLeases[seed%2]
 				return s.run(t, seed, trace, func(o *availabilityOracle) {

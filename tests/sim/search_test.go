@@ -49,6 +49,16 @@ func scaledRuns(n int) int {
 
 // manyRuns calls run for each seed, in parallel, and reports every run that fails.
 func manyRuns(t *testing.T, runs int, run func(seed uint64, trace bool) *Chaos) {
+	runSeeds(t, *chaosFirst, runs, *allowMisses, run)
+}
+
+// fixedRuns is like manyRuns for a regression test. Its runs are too few for a rate of misses, so it
+// keeps its seeds in a search, and tolerates no miss.
+func fixedRuns(t *testing.T, runs int, run func(seed uint64, trace bool) *Chaos) {
+	runSeeds(t, 0, runs, false, run)
+}
+
+func runSeeds(t *testing.T, first uint64, runs int, allowMisses bool, run func(seed uint64, trace bool) *Chaos) {
 	if *chaosSeed >= 0 {
 		c := run(uint64(*chaosSeed), true)
 		c.saveDecisions(t, uint64(*chaosSeed))
@@ -62,12 +72,12 @@ func manyRuns(t *testing.T, runs int, run func(seed uint64, trace bool) *Chaos) 
 	}
 	seeds := make([]uint64, runs)
 	for i := range seeds {
-		seeds[i] = *chaosFirst + uint64(i)
+		seeds[i] = first + uint64(i)
 	}
 	if *chaosSeeds == 0 {
 		seeds = append(seeds, recordedSeeds(t, uint64(runs))...)
 	}
-	reportRuns(t, runInParallel(t, seeds, run), *allowMisses)
+	reportRuns(t, runInParallel(t, seeds, run), allowMisses)
 }
 
 // A runResult is what manyRuns retains of a run.
