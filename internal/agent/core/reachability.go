@@ -56,8 +56,12 @@ func (s *NodeState) IsReachableFromHere(now election.Instant, id fsm.InstanceID)
 	if s.ReceivesFromAt(now, id) {
 		return true
 	}
-	exchangesRenewals := !feature.LargeClusters.In(s.State.Level) || s.MayVote(id) || s.MayVote(s.Self.ID)
-	return !exchangesRenewals && s.ReachesMajority(now, id)
+	return !s.exchangesRenewals(id) && s.ReachesMajority(now, id)
+}
+
+// exchangesRenewals reports whether this node and another renew with each other even without a group.
+func (s *NodeState) exchangesRenewals(id fsm.InstanceID) bool {
+	return !feature.LargeClusters.In(s.State.Level) || s.MayVote(id) || s.MayVote(s.Self.ID)
 }
 
 // ReachesMajority reports whether, as far as this node knows, a majority of the voters receives
@@ -76,8 +80,8 @@ func (s *NodeState) IsReachedIndirectly(now election.Instant, id fsm.InstanceID)
 // which that answer is no sign of a failed path.
 func (s *NodeState) LooksIndirect(now election.Instant, id fsm.InstanceID) bool {
 	// The only voter always counts as reaching a majority, even if it has failed.
-	isOnlyVoter := s.VoterLog.Last.Has(id) && len(s.VoterLog.Last.Voters) == 1
-	return !s.IsReachableFromHere(now, id) && !isOnlyVoter && s.IsReachedIndirectly(now, id)
+	isOnlyVoter := len(s.VoterLog.Last.Voters) == 1 && s.VoterLog.Last.Has(id)
+	return s.exchangesRenewals(id) && !isOnlyVoter && s.IsReachedIndirectly(now, id)
 }
 
 // IsAlive reports whether a node counts as alive for placement (fsm.NodeView.Alive). It differs
