@@ -71,6 +71,7 @@ func startStored(t *testing.T, r release) {
 		waitHealthy(t, c)
 	}
 	raiseCounters(t, standby)
+	causePause(t, c, standby)
 	for name, args := range recordedCommands {
 		var recorded any
 		must.Do(t, json.Unmarshal(must.Get(os.ReadFile(r.fixturePath(name+".json")))(t), &recorded))
@@ -90,13 +91,13 @@ func startStored(t *testing.T, r release) {
 
 // waitForFields runs a command on n until one JSON output has every field of recorded. A field is
 // omitted while its value is zero, so a node that has just started lacks some: it has not yet
-// confirmed a lease, received an advert or measured its scheduling delay.
+// confirmed a lease or received an advert.
 func waitForFields(t *testing.T, n *lab.Node, args []string, recorded any) {
 	t.Helper()
 	argv := slices.Concat(args, []string{"--json", "--socket", n.Socket})
 	desc := fmt.Sprintf("quorate %s --json has every field that the release printed", strings.Join(args, " "))
 	var logged []string
-	waitUntil(t, desc, core.StartupGrace+lab.LongLease+lab.LongAdvertInterval, func() bool {
+	waitUntil(t, desc, lab.LongLease+lab.LongAdvertInterval, func() bool {
 		var got any
 		must.Do(t, json.Unmarshal(must.Get(lab.RunCLI(t.Context(), n.Binary, argv...))(t), &got))
 		missing := missingFields(recorded, got, args[0])
@@ -124,6 +125,19 @@ func raiseCounters(t *testing.T, standby *lab.Node) {
 			t.Fatalf("sending a claim for a VIP from the standby returned %v, want ENOBUFS", err)
 		}
 	}
+}
+
+// causePause freezes a standby until its status reports a pause. The leader's renewals trigger the
+// ticks of an idle follower ahead of time, so on a quiet machine no tick is ever late.
+func causePause(t *testing.T, c *lab.Cluster, standby *lab.Node) {
+	t.Helper()
+	pause := c.Options().Lease / 3 // longer than the time between two ticks
+	waitUntil(t, standby.Name+" reports a pause", core.StartupGrace+pause, func() bool {
+		must.Do(t, standby.Process().Freeze())
+		time.Sleep(pause)
+		must.Do(t, standby.Process().Thaw())
+		return fullStatus(t, standby).LongestPauseMS > 0
+	})
 }
 
 // missingFields returns the paths of the JSON fields that was has and is lacks. Each element of a
