@@ -134,7 +134,7 @@ func whyBlind(s *nodestatus.Status, in *placement.Inputs) nodestatus.Outcome {
 	for _, m := range s.Members {
 		node, _ := in.State.NodeByName(m.Name)
 		switch {
-		case m.Indirect, in.Nodes[node.ID].SeenElsewhere:
+		case in.Nodes[node.ID].SeenElsewhere:
 			return unknown(nodestatus.CodeLacksReports, "the reports of "+m.Name+" do not reach "+s.Node)
 		case in.Nodes[node.ID].RecentlyCut:
 			return unknown(nodestatus.CodeSettling, m.Name+" has just lost contact with "+humanize.JoinTruncated(m.CutVoters))

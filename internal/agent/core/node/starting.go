@@ -27,11 +27,15 @@ func (c *Clustered) isStarting(now election.Instant, id fsm.InstanceID) bool {
 // applied index. A failing disk looks like a restart, so only the status may use the result.
 func suggestsRestart(p *core.Peer, r election.Renewal) bool {
 	hasResumed := p.Health.Stopping && !r.Health.Stopping
-	lostReadiness := p.Health.VoterReady && !r.Health.VoterReady
 	// A running process lists even the nodes that have gone silent.
 	listsOthers := slices.ContainsFunc(r.Hears, func(h election.PeerContact) bool { return h.Node != r.From })
 	forgotContacts := p.SinceLastFromUs >= 0 && !listsOthers
-	return hasResumed || lostReadiness || forgotContacts
+	return hasResumed || hasLostReadiness(p, r) || forgotContacts
+}
+
+// hasLostReadiness reports whether peer p was ready to vote before the renewal r, and no longer is.
+func hasLostReadiness(p *core.Peer, r election.Renewal) bool {
+	return p.Health.VoterReady && !r.Health.VoterReady
 }
 
 // trackIndirect updates indirectSince. It runs on every tick.
