@@ -90,6 +90,7 @@ type Cluster struct {
 
 	opt            ClusterOptions
 	keepalivedHost *Host
+	nodeNames      map[string]bool // every node that was ever created, also if it is no longer in Nodes
 }
 
 // StartCluster creates the hosts in l, starts the observers and the nodes, and waits until the
@@ -130,7 +131,7 @@ func NewCluster(ctx context.Context, l *Lab, opt ClusterOptions) (*Cluster, erro
 	opt.AdvertInterval = cmp.Or(opt.AdvertInterval, time.Second)
 	opt.ProbeInterval = cmp.Or(opt.ProbeInterval, DefaultPeriod)
 	opt.StablePeriod = cmp.Or(opt.StablePeriod, 2*time.Second)
-	c := &Cluster{Lab: l, opt: opt, Watches: map[string]*VRRPWatch{}}
+	c := &Cluster{Lab: l, opt: opt, Watches: map[string]*VRRPWatch{}, nodeNames: map[string]bool{}}
 	if err := c.prepare(ctx); err != nil {
 		return nil, fmt.Errorf("prepare the cluster: %w", err)
 	}
@@ -164,6 +165,7 @@ func (c *Cluster) NewNode(name string, i int) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
+	c.nodeNames[name] = true
 	if c.opt.SecondNetwork {
 		if err := h.AttachToSecondNetwork(i); err != nil {
 			return nil, err

@@ -30,7 +30,7 @@ func (l *Lab) checkClusters(t testing.TB) {
 	clusters := l.clusters
 	l.mu.Unlock()
 	for _, c := range clusters {
-		isExternal := func(r Reply) bool { return c.Node(r.Host) == nil }
+		isExternal := func(r Reply) bool { return !c.nodeNames[r.Host] }
 		checkOneOwner(t, c.Probes4, isExternal)
 		checkOneOwner(t, c.Probes6, isExternal)
 	}

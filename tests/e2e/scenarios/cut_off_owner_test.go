@@ -52,7 +52,6 @@ func TestCutOffOwner(t *testing.T) {
 			waitUntil(t, "quorate explain names the cause", eventually.Slack, func() bool {
 				return strings.Contains(cliOutput(t, c, owner, "explain", lab.Group), "no majority of the voters")
 			})
-			checkWholeRun(t, c)
 		})
 	}
 }

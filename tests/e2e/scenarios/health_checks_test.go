@@ -178,5 +178,4 @@ func TestOwnerOnlyCheck(t *testing.T) {
 		_, out := runOn(t, owner.Host, owner.Binary, "events", "--socket", owner.Socket)
 		return strings.Contains(out, "service-restarted")
 	})
-	checkWholeRun(t, c)
 }

@@ -104,7 +104,7 @@ func ownerOf(t *testing.T, c *lab.Cluster) *lab.Node {
 }
 
 // checkWholeRun fails the test if the probes have ever seen two owners, or if a daemon has
-// panicked.
+// panicked. Unlike the check of lab.NewForTest, it also counts replies from hosts outside the cluster.
 func checkWholeRun(t *testing.T, c *lab.Cluster) {
 	t.Helper()
 	v, err := c.Judge(0, lab.Now())

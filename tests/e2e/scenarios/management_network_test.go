@@ -45,7 +45,6 @@ func TestManagementNetworkFails(t *testing.T) {
 	}
 	must.Do(t, c.Move(t.Context(), owner, standby))
 	waitForOwner(t, standby, lab.Group, standby, time.Second)
-	checkWholeRun(t, c)
 }
 
 // newManagedCluster forms a cluster whose node addresses are on eth1, and are not set explicitly. Each

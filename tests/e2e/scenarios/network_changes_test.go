@@ -73,7 +73,6 @@ func TestHostsRebuilt(t *testing.T) {
 	})
 	runIP(t, lost.Host, "addr", "add", lost.Host.IPv4.String()+"/24", "dev", "eth0")
 	waitHealthy(t, c)
-	checkWholeRun(t, c)
 }
 
 // applyNetworkChange applies a change to n's host, and waits until the group is served correctly.

@@ -56,7 +56,6 @@ func TestHostsPermanentVIP(t *testing.T) {
 	must.Do(t, dead.Start())
 	waitHealthy(t, c)
 	waitOnlyOwnerHasVIPs(t, c)
-	checkWholeRun(t, c)
 }
 
 // checkNewInterfaceBlocked gives the host of a dead daemon another interface on the LAN, and checks

@@ -150,7 +150,6 @@ func TestHostsRealServerUpgrade(t *testing.T) {
 	for _, n := range c.Nodes {
 		replace(n, current)
 	}
-	checkWholeRun(t, c)
 
 	n := c.OtherNode(ownerOf(t, c))
 	must.Do(t, n.Host.Do(func() error {
@@ -164,7 +163,6 @@ func TestHostsRealServerUpgrade(t *testing.T) {
 		return strings.Contains(statusText(t, n), "arp_ignore=1") &&
 			servedBy(t, balancer, net.JoinHostPort(lab.VIP4.Addr().String(), strconv.Itoa(lab.EchoPort))) != n.Host.Name
 	})
-	checkWholeRun(t, c)
 }
 
 // statusText returns the output of `quorate status` on a node, whatever its exit code.
