@@ -144,6 +144,7 @@ func TestRollingRestart(t *testing.T) {
 // Preemption does not undo a manual move, so the script must leave a group that may have preempt to
 // the drain.
 func TestRollingRestartKeepsFailback(t *testing.T) {
+	tier.Long(t)
 	web := fsm.Group{Name: "web", Placement: fsm.PlacementPriority, Preempt: fsm.Preempt{Yes: true}}
 	for name, tc := range map[string]struct {
 		setup     clusterSetup
@@ -241,6 +242,7 @@ func (f rollingFailure) check(t *testing.T, commands []string, output string, er
 
 // TestRollingRestartReportsDrains checks that no failure leaves a node drained without saying so.
 func TestRollingRestartReportsDrains(t *testing.T) {
+	tier.Long(t)
 	all := restartCommands("n1")
 	drain, undrain := all[0], all[2]
 	for name, f := range map[string]rollingFailure{
@@ -283,6 +285,7 @@ func TestRollingRestartReportsDrains(t *testing.T) {
 // A run that has failed leaves a node drained, which may be the only standby of a group. The next run must
 // go ahead if it includes that node.
 func TestRollingRestartResumes(t *testing.T) {
+	tier.Long(t)
 	newSetup := func() clusterSetup {
 		return clusterSetup{owners: map[string]string{"db": "n2"}, stuck: "db", drained: "n1"}
 	}

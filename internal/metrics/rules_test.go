@@ -19,6 +19,7 @@ import (
 	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 const (
@@ -127,6 +128,11 @@ func TestRules(t *testing.T) {
 		}
 	}
 	promtool(t, nil, "check", "rules", rulesFile)
+}
+
+// TestRuleCases evaluates the alerting rules on the time series of their test cases.
+func TestRuleCases(t *testing.T) {
+	tier.Long(t)
 	promtool(t, nil, "test", "rules", casesFile)
 }
 

@@ -36,7 +36,7 @@ func forEachEditedCutPair(t *testing.T, owners []int, edit func(*fsm.Group), tes
 				if lease != time.Second {
 					tier.Long(t)
 				}
-				for seed := range uint64(max(1, oracleSeeds()/48)) {
+				for seed := range uint64(tier.Size(1, 10)) {
 					c := newCutPair(t, seed, lease, leader, owners, edit)
 					test(c)
 					c.Close()

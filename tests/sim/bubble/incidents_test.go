@@ -175,6 +175,9 @@ func TestReplaceWitness(t *testing.T) {
 	for _, address := range []string{"10.0.0.99:7950", "10.0.0.98:7950"} {
 		for _, leaderFirst := range []bool{true, false} {
 			t.Run(fmt.Sprintf("%s/leader first=%t", address, leaderFirst), func(t *testing.T) {
+				if !leaderFirst {
+					tier.Long(t)
+				}
 				forEachPair(t, func(c *testCluster, w *sharedWitness) {
 					c.form()
 					c.awaitThreeVoters()

@@ -37,6 +37,9 @@ func TestMovedCluster(t *testing.T) {
 		{name: "a shared witness stays", hosts: 2, moved: 2, sharedWitness: true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
+			if !tt.sharedWitness {
+				tier.Long(t)
+			}
 			synctest.Test(t, func(t *testing.T) {
 				var c *testCluster
 				awaitVoters := (*testCluster).awaitAgreement

@@ -109,6 +109,9 @@ func TestLostHostReturnsAfterRecovery(t *testing.T) {
 		{name: "the witness misses the recovery and restarts", downInRecovery: true, restarts: true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
+			if tt.restarts {
+				tier.Long(t)
+			}
 			forEachPair(t, func(c *testCluster, w *sharedWitness) {
 				c.form()
 				c.awaitThreeVoters()

@@ -37,6 +37,9 @@ var (
 	// longOnly matches the packages that make test does not even compile. They test nothing of the
 	// product in the short tier, and some have large dependencies.
 	longOnly = regexp.MustCompile(`^\./tests/e2e/(browser|incidents|interop|kubernetes|lab|scenarios|services)(/|$)`)
+	// tools matches the programs behind the targets of make. They are no part of the product, and one
+	// depends on the large browser driver, so make test leaves them to make changed and make test-all.
+	tools = regexp.MustCompile(`^\./tests/tools/`)
 )
 
 // unraced maps tests to their packages. These tests are so large that the race detector would make
@@ -55,7 +58,7 @@ func shortPlan(all []pkg) []phase {
 	packages := []string{"./vipctl/fence", "./cmd/quorate", "./vrrpcompat/wire"}
 	for _, p := range all {
 		name := "./" + p.Dir
-		if name != smokePackage && !longOnly.MatchString(name) && !slices.Contains(packages, name) {
+		if !isSlow(name) && !tools.MatchString(name) && !slices.Contains(packages, name) {
 			packages = append(packages, name)
 		}
 	}

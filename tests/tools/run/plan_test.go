@@ -21,7 +21,7 @@ func countSteps(plan []phase) map[string]int {
 }
 
 // TestPlansCoverEveryPackage checks that make test-all runs every package, and that make test
-// leaves out only end-to-end packages.
+// leaves out only end-to-end packages and tools.
 func TestPlansCoverEveryPackage(t *testing.T) {
 	t.Chdir("../../..")
 	all := must.Get(listPackages())(t)
@@ -41,7 +41,7 @@ func TestPlansCoverEveryPackage(t *testing.T) {
 		if long[name] != want {
 			t.Errorf("make test-all runs %s in %d steps, want %d", name, long[name], want)
 		}
-		isOptional := strings.HasPrefix(name, "./tests/e2e/") && name != smokePackage
+		isOptional := strings.HasPrefix(name, "./tests/e2e/") && name != smokePackage || tools.MatchString(name)
 		if short[name] > 1 || short[name] == 0 && !isOptional {
 			t.Errorf("make test runs %s in %d steps, want 1", name, short[name])
 		}
