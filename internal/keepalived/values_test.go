@@ -9,6 +9,7 @@ import (
 	"testing/fstest"
 
 	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // A placedValue is a value in one of the files, which must not be lost silently.
@@ -129,7 +130,7 @@ func (g *confGenerator) instance(node int, name string, vrid int, shared []strin
 // TestNoValueIsLostSilently checks that each address, priority, peer and password in the files of
 // two nodes either appears in the output or is reported as missing.
 func TestNoValueIsLostSilently(t *testing.T) {
-	const files = 1500
+	files := tier.Size(300, 1500)
 	imported := 0
 	for seed := range uint64(files) {
 		g := &confGenerator{Rand: rand.New(rand.NewPCG(seed, 0))}

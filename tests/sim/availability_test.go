@@ -333,10 +333,11 @@ var knownOutages = []struct {
 
 // TestKnownOutages applies the oracle to knownOutages.
 func TestKnownOutages(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	for _, tt := range knownOutages {
 		t.Run(tt.name, func(t *testing.T) {
-			fixedRuns(t, tier.Size(1, 4), func(seed uint64, trace bool) *Chaos {
+			fixedRuns(t, 4, func(seed uint64, trace bool) *Chaos {
 				s := tt.setup
 				s.lease = availabilityLeases[seed%2]
 				return s.run(t, seed, trace, func(o *availabilityOracle) {

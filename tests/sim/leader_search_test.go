@@ -3,6 +3,8 @@ package sim
 import (
 	"testing"
 	"time"
+
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // forEachRestart runs scenario in each topology and at each lease, on a cluster in which n1 leads and
@@ -59,6 +61,9 @@ func TestStartDeposesNoLeader(t *testing.T) {
 	}
 	for name, fault := range faults {
 		t.Run(name, func(t *testing.T) {
+			if name != "no fault" {
+				tier.Long(t)
+			}
 			forEachRestart(t, func(o *availabilityOracle) {
 				before := o.monitor.elections
 				fault(o)

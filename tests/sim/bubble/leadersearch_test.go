@@ -4,11 +4,14 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // TestStartCutFromLeader checks that a host that starts while it is cut from the leader brings about
 // one election, without an outage, and then takes over when no other host can serve.
 func TestStartCutFromLeader(t *testing.T) {
+	tier.Long(t)
 	for _, topo := range topologies {
 		t.Run(topo.name, func(t *testing.T) {
 			for s := range seedRange(max(1, numSeeds()/3)) {

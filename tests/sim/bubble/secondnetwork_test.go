@@ -137,6 +137,7 @@ func TestLossOfEitherNetwork(t *testing.T) {
 }
 
 func TestColdStartOnOneNetwork(t *testing.T) {
+	tier.Long(t)
 	withTwoNetworks(t, topologies[0], func(c *testCluster) {
 		for _, network := range pathstate.Both {
 			c.net.healAll()
@@ -166,6 +167,7 @@ func TestFirewallOnIdleNetwork(t *testing.T) {
 // TestRollingChangeOfSecondNetwork removes the key one host at a time, and adds it again. One host
 // gets its second address only after its daemon has started.
 func TestRollingChangeOfSecondNetwork(t *testing.T) {
+	tier.Long(t)
 	withTwoNetworks(t, topologies[0], func(c *testCluster) {
 		late := c.hosts[2]
 		lateAddr := netip.AddrPortFrom(addrOn(pathstate.Second, late.addr.Addr()), late.addr.Port())

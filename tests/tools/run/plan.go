@@ -54,8 +54,11 @@ var unraced = map[string]string{
 // mostly waits, so it runs alongside the other packages. The controller is left to make changed and
 // make test-all, because compiling the Kubernetes client takes three minutes of CPU time.
 func shortPlan(all []pkg) []phase {
-	// go test starts the packages in order. These take longest, and mostly wait.
-	packages := []string{"./vipctl/fence", "./cmd/quorate", "./vrrpcompat/wire"}
+	// go test starts the packages in order. These take longest, and would leave a CPU idle at the end.
+	packages := []string{
+		"./vipctl/fence", "./cmd/quorate", "./tests/sim", bubblePackage,
+		"./internal/witness/server", "./vrrpcompat/wire", "./vipctl/kernel",
+	}
 	for _, p := range all {
 		name := "./" + p.Dir
 		if !isSlow(name) && !tools.MatchString(name) && !slices.Contains(packages, name) {

@@ -12,6 +12,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	. "github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/tests/testutil/coretest"
+	"github.com/quorate/quorate/tests/testutil/tier"
 	"github.com/quorate/quorate/vipctl"
 )
 
@@ -118,7 +119,7 @@ func TestCloseDuringAddressRemoval(t *testing.T) {
 // throughout. In the end exactly the addresses of the last change must be installed, with an open
 // fence.
 func TestConsecutiveAddressChanges(t *testing.T) {
-	for seed := range uint64(300) {
+	for seed := range uint64(tier.Size(30, 300)) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		s := coretest.NewOwnerWithAddrs(t, coretest.Addr)
 		before := len(s.Emitted)
