@@ -66,7 +66,7 @@ func shortPlan(all []pkg) []phase {
 		}
 	}
 	// Many tests wait for timers, so more packages run at once than there are CPUs.
-	units := step{name: "packages", args: []string{"-p", "4"}, packages: packages}
+	units := step{name: "packages", args: []string{"-p", "6"}, packages: packages}
 	smoke := step{name: "smoke", daemons: true, packages: []string{smokePackage}}
 	return []phase{{{units}, {smoke}}}
 }
