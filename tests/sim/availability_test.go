@@ -333,7 +333,7 @@ var knownOutages = []struct {
 
 // TestKnownOutages applies the oracle to knownOutages.
 func TestKnownOutages(t *testing.T) {
-	tier.Long(t)
+	longUnlessRequested(t)
 	t.Parallel()
 	for _, tt := range knownOutages {
 		t.Run(tt.name, func(t *testing.T) {

@@ -47,6 +47,15 @@ func scaledRuns(n int) int {
 	return tier.Size((n+19)/20, (n+4)/5)
 }
 
+// longUnlessRequested skips a test in the short tier, unless -seed or -seeds asks for runs, as
+// make compare does.
+func longUnlessRequested(t *testing.T) {
+	t.Helper()
+	if *chaosSeed < 0 && *chaosSeeds == 0 {
+		tier.Long(t)
+	}
+}
+
 // manyRuns calls run for each seed, in parallel, and reports every run that fails.
 func manyRuns(t *testing.T, runs int, run func(seed uint64, trace bool) *Chaos) {
 	runSeeds(t, *chaosFirst, runs, *allowMisses, run)
@@ -129,8 +138,8 @@ func reportRuns(t testing.TB, results []runResult, allowMisses bool) {
 }
 
 func describeRun(t testing.TB, seed uint64, failure string) string {
-	return fmt.Sprintf("seed %d: %s\n\tto print the trace: go test ./tests/sim -run '%s$' -v -seed %d",
-		seed, failure, t.Name(), seed)
+	return fmt.Sprintf("seed %d: %s\n\tto print the trace: %s=1 go test ./tests/sim -run '%s$' -v -seed %d",
+		seed, failure, tier.EnvVar, t.Name(), seed)
 }
 
 // saveDecisions saves the decisions of one run of manyRuns, if the flag -decisions asks for them.
