@@ -6,6 +6,7 @@ import (
 	"io"
 	"log/slog"
 	"net/netip"
+	"reflect"
 	"slices"
 	"testing"
 	"time"
@@ -102,6 +103,37 @@ func TestStartHookIsSkippedAfterFailedFenceWrite(t *testing.T) {
 	results := a.replies.drain()
 	if len(results) != 1 || !errors.Is(results[0].(core.HookFinished).Err, f.err) {
 		t.Errorf("posted results = %+v, want one with the error of the fence", results)
+	}
+}
+
+// A recordingCore records the event of each step, and returns no effects.
+type recordingCore struct {
+	stateMachine
+	steps []core.Event
+}
+
+func (c *recordingCore) Step(_ election.Instant, ev core.Event) []core.Effect {
+	c.steps = append(c.steps, ev)
+	return nil
+}
+
+func TestFenceFailuresReachCoreInOneStep(t *testing.T) {
+	f := &slowFence{err: errors.New("injected kernel error")}
+	a := New(Config{
+		Now:      func() election.Instant { return f.now },
+		Fence:    f,
+		Executor: inlineExecutor{},
+		Log:      slog.New(slog.DiscardHandler),
+	})
+	recorder := &recordingCore{}
+	a.core = recorder
+	a.perform([]core.Effect{core.SetFence{Group: "web"}, core.SetFence{Group: "api"}})
+	want := []core.Event{core.EventBatch{Events: []core.Event{
+		core.FenceFailed{Group: "api", Err: f.err},
+		core.FenceFailed{Group: "web", Err: f.err},
+	}}}
+	if !reflect.DeepEqual(recorder.steps, want) {
+		t.Errorf("steps after two failed fence writes = %+v, want %+v", recorder.steps, want)
 	}
 }
 

@@ -72,12 +72,7 @@ func (s *Standalone) Step(now election.Instant, ev core.Event) []core.Effect {
 		s.groups.OnConfigChanged()
 		s.groups.OnAssignmentsApplied()
 	}
-	if _, stop := ev.(core.Stop); stop && !s.Shared.Stopping {
-		s.Shared.StartReleasingAll()
-		s.groups.MarkAllGroupsDirty()
-	} else {
-		s.groups.Handle(ev)
-	}
+	s.handle(ev)
 	if s.Shared.Now >= s.nextTick {
 		s.groups.Tick(s.nextTick)
 		s.nextTick = s.Shared.Now.Add(standaloneTickInterval)
@@ -91,6 +86,22 @@ func (s *Standalone) Step(now election.Instant, ev core.Event) []core.Effect {
 	}
 	s.groups.NextGroupWakeup() // caches the next wakeup, as in Clustered.Step
 	return s.Shared.Effects
+}
+
+func (s *Standalone) handle(ev core.Event) {
+	switch ev := ev.(type) {
+	case core.EventBatch:
+		for _, one := range ev.Events {
+			s.handle(one)
+		}
+	case core.Stop:
+		if !s.Shared.Stopping {
+			s.Shared.StartReleasingAll()
+			s.groups.MarkAllGroupsDirty()
+		}
+	default:
+		s.groups.Handle(ev)
+	}
 }
 
 // NextWakeup returns when Step must be called next if no event arrives first.
