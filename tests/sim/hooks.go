@@ -97,6 +97,7 @@ type servicePart struct {
 // A tenure is an uninterrupted time for which a host has a group's lease.
 type tenure struct {
 	since    time.Duration
+	epoch    uint64                  // of the assignment under which the tenure began
 	prepared [len(serviceParts)]bool // the part's before_active hook has begun and succeeded in it
 	mayServe bool                    // no before_active hook remains to be run
 	isUp     bool                    // a VIP has come up

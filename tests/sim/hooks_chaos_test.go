@@ -30,6 +30,9 @@ func TestHookChaos(t *testing.T) {
 		}
 		return c
 	})
+	if t.Failed() {
+		return // the coverage would push the failed seeds out of the summary
+	}
 	for c := range numHookCases {
 		t.Logf("%7d %v", total[c], c)
 		expected := runs >= longSeeds/4 || runs >= shortSeeds/4 && slices.Contains(commonHookCases, c)

@@ -113,7 +113,8 @@ func (m *hookModel) onDeadline(h *host, addr netip.Addr, until election.Instant)
 	a := m.w.addrIndex(addr)
 	s := m.serviceBehind(h, a)
 	if s != nil && until != 0 && !m.hasLease(s) {
-		s.tenure = tenure{since: m.w.now, mayServe: s.daemon.unowned}
+		epoch := h.knownState().Assignments[s.group].Epoch
+		s.tenure = tenure{since: m.w.now, epoch: epoch, mayServe: s.daemon.unowned}
 		s.updateMayServe()
 	}
 	m.deadlines[h.i][a] = until

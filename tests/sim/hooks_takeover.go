@@ -102,8 +102,11 @@ func (s *service) hadStopResult(result hookResult, since time.Duration) bool {
 func (m *hookModel) checkTakeover(s *service) {
 	st := s.host.knownState()
 	key := assignmentKey{s.group, st.Assignments[s.group].Epoch}
+	// A host can keep the lease through a move away and back. No other host has had the lease then, so
+	// the takeover is still the one with which the tenure began.
+	takeover := assignmentKey{s.group, s.tenure.epoch}
 	var previous fsm.InstanceID
-	if e, known := st.OwnerChange(key.group, key.epoch); known {
+	if e, known := st.OwnerChange(takeover.group, takeover.epoch); known {
 		previous = e.From
 	}
 	facts := m.takeovers.facts[key]
@@ -117,7 +120,7 @@ func (m *hookModel) checkTakeover(s *service) {
 			continue
 		}
 		other := m.service(h, s.group)
-		e := m.excusesFor(other, s, m.takeovers.assignedAt[key])
+		e := m.excusesFor(other, s, m.takeovers.assignedAt[takeover])
 		m.checkOverlap(s, other, e, h.node.ID == previous)
 		previousRuns = previousRuns || h.node.ID == previous && other.isRunning() && !e.unreported
 		facts.allow(fsm.StopHookFailed, e.hookFailed)
@@ -126,9 +129,7 @@ func (m *hookModel) checkTakeover(s *service) {
 		facts.allow(fsm.StopUnconfirmed, e.unreachable || e.stuck)
 	}
 	facts.allow(fsm.StopSucceeded, !previousRuns)
-	// No other host has had the lease if this one kept it through a move away and back.
-	keptLease := s.tenure.since < m.takeovers.assignedAt[key]
-	facts.allow(0, previous.IsZero() || previous == s.host.node.ID || keptLease)
+	facts.allow(0, previous.IsZero() || previous == s.host.node.ID || takeover != key)
 }
 
 // excuses lists why a new owner need not wait for the service on another host.
