@@ -81,9 +81,15 @@ func (m *hookModel) stayedReachable(other, h *host, since time.Duration) bool {
 	if _, isMember := h.knownState().Nodes[other.node.ID]; !isMember || !m.inContact(other, h, since) {
 		return false
 	}
-	return h.agent.Core().Shared.VoterLog.Last.MajorityMatches(func(id fsm.InstanceID) bool {
-		voter := m.w.hostByID(id)
-		return m.inContact(other, voter, since) && m.inContact(voter, h, since)
+	voters := h.agent.Core().Shared.VoterLog.Last
+	isCutOff := func(id fsm.InstanceID) bool { return !m.inContact(other, m.w.hostByID(id), since) }
+	if m.startedAt[other.i] > since && slices.ContainsFunc(voters.Voters, isCutOff) {
+		// The first report of a new process lists the first majority from which the process has
+		// received. That majority may include a voter that does not receive from the process.
+		return false
+	}
+	return voters.MajorityMatches(func(id fsm.InstanceID) bool {
+		return !isCutOff(id) && m.inContact(m.w.hostByID(id), h, since)
 	})
 }
 

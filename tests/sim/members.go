@@ -72,9 +72,27 @@ func (c *Chaos) revokeVote(l, h *host) bool {
 	if _, err := revoke(l.i, h.i); err != nil {
 		return false
 	}
+	c.revoked = c.revoked.With(h.i)
 	c.tracef("n%d revokes the vote of n%d: %v", l.i+1, h.i+1, c.raft.Configuration(l.i))
 	c.replicateAll(l)
 	return true
+}
+
+// restoreServer keeps h in the Raft configuration for as long as h is a member. Only revokeVote takes
+// a member out of the configuration, so the daemon adds each member only once per term.
+func (c *Chaos) restoreServer(h *host) {
+	c.after(time.Second, func() { c.restoreServer(h) })
+	l := c.leader()
+	if l == nil {
+		return
+	}
+	if _, isMember := c.state(l).Nodes[h.node.ID]; !isMember {
+		return
+	}
+	if _, err := c.raft.AddNonvoter(l.i, h.i); err == nil {
+		c.tracef("n%d adds n%d again: %v", l.i+1, h.i+1, c.raft.Configuration(l.i))
+		c.replicateAll(l)
+	}
 }
 
 func (c *Chaos) hasMajorityWithout(l, without *host) bool {
