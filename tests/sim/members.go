@@ -57,6 +57,18 @@ func (c *Chaos) requestJoin(l, h *host) {
 	}
 }
 
+// removeOn runs `quorate remove --force` for h on the host by, unless fewer than three nodes would remain.
+func (w *World) removeOn(by, h *host) {
+	if !by.isRunning() || len(by.knownState().Nodes) <= 3 {
+		return
+	}
+	cmd, err := by.agent.Core().Controller.Remove(core.Removal{Node: h.node.Name, Force: true})
+	w.tracef("OPERATOR on n%d removes n%d: %v", by.i+1, h.i+1, err)
+	if err == nil {
+		w.propose(by, cmd, func(error) {})
+	}
+}
+
 // revokeVote makes the leader l demote or remove the voter h, and reports whether the entry was
 // appended. It keeps the normal spacing between voter changes, and requires that l reaches a
 // majority without h, since l might otherwise never commit again. The node keeps running, and the

@@ -168,6 +168,11 @@ var mutants = []mutant{
 	},
 	{rule: "recheck-holder-on-removal", body: `return false`, test: "./fsm TestRetireWhoMayHoldOn"},
 	{
+		rule: "remove-only-on-current-state",
+		body: `return false`,
+		test: "./tests/sim TestStories/removal-on-a-lagging-node",
+	},
+	{
 		rule: "removed-node-needs-confirmation",
 		body: `return true`,
 		test: "./tests/sim TestRemovedNodeDoesNotHoldUnconfirmed",

@@ -87,8 +87,7 @@ func (c *Controller) maybeReplaceCutOffLeader() {
 	}
 	c.stalled.replaced = true
 	// A voter that has the assignment would refuse this node its vote.
-	hasLongerLog := func(id fsm.InstanceID) bool { return s.Peer(id).LatestApplied > s.State.Index }
-	if next, ok := c.findSuccessor(hasLongerLog); ok {
+	if next, ok := c.findSuccessor(s.HasAppliedMore); ok {
 		s.Emit(core.RequestCampaign{Node: next})
 		return
 	}
