@@ -17,23 +17,33 @@ import (
 )
 
 // lastRelease is the commit whose package the tests upgrade from.
-const lastRelease = "d55a7e5c"
+const lastRelease = "de8baebf"
 
-// currentDist and releasedDist return the directories that hold the two packages.
-func currentDist() string  { return filepath.Join(buildDir, "dist") }
-func releasedDist() string { return filepath.Join(buildDir, lastRelease, "dist") }
+// sandboxedRelease is the last commit whose quorate.service has the sandbox built in.
+const sandboxedRelease = "d55a7e5c"
+
+// currentDist and releasedDist return the directories that hold the packages.
+func currentDist() string               { return filepath.Join(buildDir, "dist") }
+func releasedDist(commit string) string { return filepath.Join(buildDir, commit, "dist") }
 
 // buildPackage runs `make package` for this architecture, once.
 var buildPackage = sync.OnceValues(func() ([]byte, error) {
 	return exec.Command("make", "-C", "../../..", "package", "ARCHES=amd64", "DIST="+currentDist()).CombinedOutput()
 })
 
-// buildReleasedPackage is like buildPackage, for lastRelease.
-var buildReleasedPackage = sync.OnceValues(func() ([]byte, error) {
+// buildReleasedPackage and buildSandboxedPackage are like buildPackage, for lastRelease and
+// sandboxedRelease.
+var (
+	buildReleasedPackage  = sync.OnceValues(func() ([]byte, error) { return buildPackageAt(lastRelease) })
+	buildSandboxedPackage = sync.OnceValues(func() ([]byte, error) { return buildPackageAt(sandboxedRelease) })
+)
+
+// buildPackageAt runs `make package` in a clone of this repository at the given commit.
+func buildPackageAt(commit string) ([]byte, error) {
 	const script = `git clone -q --shared --no-checkout ../../.. "$0" && cd "$0" && git checkout -q "$1" && ` +
 		`make package ARCHES=amd64 DIST=dist`
-	return exec.Command("sh", "-c", script, filepath.Dir(releasedDist()), lastRelease).CombinedOutput()
-})
+	return exec.Command("sh", "-c", script, filepath.Dir(releasedDist(commit)), commit).CombinedOutput()
+}
 
 // startPackageTest starts a parallel test that installs the package. It first builds the current package
 // and any others, so that the compiler does not compete with the daemons of other tests.
@@ -59,11 +69,11 @@ func (h *host) copyPackage(t *testing.T, dist, dir string) {
 	}
 }
 
-// installRelease installs the package of lastRelease, which the manual calls quorate_OLD_amd64.deb.
-func (s *site) installRelease(t *testing.T) {
+// installRelease installs the package of a release, which the manual calls quorate_OLD_amd64.deb.
+func (s *site) installRelease(t *testing.T, commit string) {
 	t.Helper()
 	for _, h := range s.hosts {
-		h.copyPackage(t, releasedDist(), "/root/old")
+		h.copyPackage(t, releasedDist(commit), "/root/old")
 	}
 	s.run(t, "all", "dpkg -i quorate_OLD_amd64.deb")
 }
@@ -78,7 +88,7 @@ func (s *site) install(t *testing.T) {
 // and downgrades n1 alone, because the last upgrade raises the format version.
 func TestRollingUpgrade(t *testing.T) {
 	s := newSite(t, 3, buildReleasedPackage)
-	s.installRelease(t)
+	s.installRelease(t, lastRelease)
 	s.formCluster(t)
 	s.run(t, "n1", "dpkg -i quorate_NEW_amd64.deb && quorate status --wait 2m")
 	s.follow(t, "upgrade.md", "Downgrade", promise{step: waitOnN1, owners: allHosts})
@@ -96,11 +106,11 @@ func runsInstalledProgram(unit string) string {
 	return "cmp /usr/bin/quorate /proc/$(systemctl show -P MainPID " + unit + ")/exe"
 }
 
-// TestPackageLifecycle upgrades a pair that the last release has imported from keepalived, restores the
+// TestPackageLifecycle upgrades a pair that sandboxedRelease has imported from keepalived, restores the
 // sandbox, and purges the package. n2 has a drop-in that extends each list of the old unit.
 func TestPackageLifecycle(t *testing.T) {
-	s := newSite(t, 3, buildReleasedPackage)
-	s.installRelease(t)
+	s := newSite(t, 3, buildSandboxedPackage)
+	s.installRelease(t, sandboxedRelease)
 	s.hosts["n2"].writeFile(t, dropInDir+"/override.conf", "[Service]\nCapabilityBoundingSet=CAP_DAC_OVERRIDE\n"+
 		"RestrictAddressFamilies=AF_ALG\nRestrictNamespaces=mnt\nProtectHome=read-only\n")
 	s.run(t, "n2", "systemctl daemon-reload")
@@ -128,7 +138,8 @@ func TestPackageLifecycle(t *testing.T) {
 			s.run(t, name, st.command)
 		}
 		if diff := cmp.Diff(released[name], s.hosts[name].confinement(t)); diff != "" {
-			t.Errorf("the sandbox on %s differs from that of release %s (-want +got):\n%s", name, lastRelease, diff)
+			t.Errorf("the sandbox on %s differs from that of release %s (-want +got):\n%s",
+				name, sandboxedRelease, diff)
 		}
 		s.makeOwner(t, name)
 	}

@@ -28,7 +28,7 @@ type release struct {
 
 var releases = []release{
 	{"8e083f1", 0}, {"add7414", 1}, {"1c6c6ae", 4}, {"52ef589", 5}, {"004fe3d9", 6}, {"9e9ceb67", 7}, {"f0b6f2b9", 8},
-	{"d55a7e5c", 9},
+	{"d55a7e5c", 9}, {"de8baebf", 10},
 }
 
 // releaseBuilds maps each commit to a function that builds it once.
