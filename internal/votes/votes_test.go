@@ -97,7 +97,9 @@ func TestNext(t *testing.T) {
 		{"high priority is not ready", "v v v v v v v n+s", ""},
 		{"all have high priority", "v+ v+ v+ v+ v+ v+ v+ n+", ""},
 	} {
-		for _, level := range []uint8{feature.VotePriorities.Level(), feature.SingleVoter.Level(), fsm.Level} {
+		for _, level := range []uint8{
+			feature.VotePriorities.Level(), feature.SingleVoter.Level(), feature.StayingMajority.Level(), fsm.Level,
+		} {
 			wantChanges(t, tc.name, level, tc.nodes, tc.want)
 		}
 	}

@@ -106,6 +106,11 @@ const (
 	StayingMajority Gate = 10
 )
 
+// Level 11.
+const (
+	SyncTimes Gate = 11 // election.RaftView.SyncTime
+)
+
 // In reports whether a cluster or a node at the given level has the feature.
 func (g Gate) In(level uint8) bool {
 	if level == 2 || level == 3 { // never released, and equivalent to level 4
