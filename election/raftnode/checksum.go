@@ -34,8 +34,11 @@ func withChecksums(entries []*raft.Log) ([]*raft.Log, error) {
 }
 
 // GetLog reads and verifies an entry. A corrupt entry stops the node, and the error wraps
-// errCorruptLog.
+// errCorruptLog. A stale entry is not found.
 func (l *logStore) GetLog(index uint64, e *raft.Log) error {
+	if l.parent.stale.hides(index) {
+		return raft.ErrLogNotFound
+	}
 	*e = raft.Log{} // the decoder leaves a field unchanged if its name is corrupt
 	err := l.LogStore.GetLog(index, e)
 	if err == nil {
@@ -59,6 +62,12 @@ type haltingLogStore struct {
 // GetLog reads an entry. If the entry is corrupt, GetLog waits until the node stops and then
 // terminates the calling goroutine.
 func (l *haltingLogStore) GetLog(index uint64, e *raft.Log) error {
+	if l.parent.stale.isCachedOnly(index) {
+		// The library overwrites an entry only if it can read it and finds another term. No leader
+		// has an entry of term 0.
+		*e = raft.Log{Index: index, Type: raft.LogNoop}
+		return nil
+	}
 	err := l.logStore.GetLog(index, e)
 	if errors.Is(err, errCorruptLog) && l.started.Load() {
 		<-l.parent.stopped
@@ -72,6 +81,7 @@ type logCheck struct {
 	unprotected []uint64 // the indexes of the entries without a checksum
 	// The index of the last corrupt entry that the snapshot replaces; zero if there is none.
 	lastCorrupt uint64
+	lastMissing uint64 // the last index of a gap that the snapshot covers; zero if there is none
 }
 
 // verifyLog reads the entries from first to last. It tolerates a checksum mismatch up to the index
@@ -87,6 +97,7 @@ func (s *stores) verifyLog(snapshot, first, last uint64) (check logCheck, _ erro
 		missing := errors.Is(err, raft.ErrLogNotFound)
 		switch {
 		case missing && i <= snapshot && i != last: // restoring a snapshot can leave a gap
+			check.lastMissing = i
 		case missing:
 			return check, fmt.Errorf("log entry %d is missing; %w", i, errCorruptLog)
 		case errors.Is(err, raftentry.ErrMismatch) && (i < snapshot || i == snapshot && i == last):

@@ -101,7 +101,8 @@ func TestRecover(t *testing.T) {
 	checkRecovered(t, moved, dirs[0], selves[1:], epoch)
 }
 
-// A recovery that is interrupted after writing its snapshot still takes effect.
+// A recovery that is interrupted after writing its snapshot still takes effect, and the old
+// cluster's log cannot reach a node that joins.
 func TestInterruptedRecover(t *testing.T) {
 	tier.Long(t)
 	selves, dirs, epoch := lostCluster(t)
@@ -110,6 +111,9 @@ func TestInterruptedRecover(t *testing.T) {
 	info := must.Get(s.readRecoveryInfo())(t)
 	state := must.Get(singleNodeState(info.State, selves[0], instance(77)))(t)
 	must.Do(t, errors.Join(s.writeRecoverySnapshot(state, selves[0], info), s.close()))
+	s = reopen(t, dirs[0])
+	wantEntries(t, "the readable log after an interrupted recovery", s.log, nil)
+	must.Do(t, s.close())
 	checkRecovered(t, selves[0], dirs[0], selves[1:], epoch)
 }
 

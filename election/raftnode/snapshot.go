@@ -75,3 +75,20 @@ func (n *Node) hasEntriesThrough(index, term uint64) bool {
 	err := n.stores.log.GetLog(index, &e)
 	return err == nil && e.Term == term
 }
+
+// matchSnapshot returns rpc without its check of the previous entry, if it is an AppendEntries
+// request that continues exactly where the restored snapshot ends. hashicorp/raft compares with the
+// snapshot only if its cached log ends earlier. Otherwise it looks for the entry in the log, which
+// does not have it, and would reject the leader's entries until the leader takes another snapshot.
+func (s *stores) matchSnapshot(rpc raft.RPC) raft.RPC {
+	a, ok := rpc.Command.(*raft.AppendEntriesRequest)
+	if !ok || a.PrevLogEntry == 0 || (position{a.PrevLogEntry, a.PrevLogTerm}) != *s.stale.restored.Load() {
+		return rpc
+	}
+	matched := *a
+	matched.PrevLogEntry = 0
+	matched.PrevLogTerm = 0
+	matched.LeaderCommitIndex = cappedCommitIndex(a) // discarded entries must never be committed
+	rpc.Command = &matched
+	return rpc
+}

@@ -29,6 +29,8 @@ type stateMachine struct {
 	state   atomic.Pointer[fsm.State]
 	err     error       // the first fatal error; once it is set, no more commands are applied
 	onFatal func(error) // stops the node
+	// Called before a snapshot replaces the state. An error cancels the restore.
+	onRestore func() error
 }
 
 var _ raft.BatchingFSM = (*stateMachine)(nil)
@@ -104,6 +106,9 @@ func (m *stateMachine) Snapshot() (raft.FSMSnapshot, error) {
 func (m *stateMachine) Restore(r io.ReadCloser) error {
 	state, err := readState(r)
 	if err := errors.Join(err, r.Close()); err != nil {
+		return err
+	}
+	if err := m.onRestore(); err != nil {
 		return err
 	}
 	m.state.Store(state)

@@ -93,7 +93,7 @@ func TestStoresLoadExistingState(t *testing.T) {
 			takeSnapshot(t, s, 3, 3, 1, "abcd", &fsm.State{Index: 3, Term: 3})
 			return err
 		}, want{
-			election.VoterLog{Last: set(1, 1, "abcd"), LastCommitted: true},
+			election.VoterLog{Last: set(3, 1, "abcd"), LastCommitted: true},
 			election.StartupLogPosition{LastCommand: 3, LastTerm: 3},
 			true,
 			election.VoterLog{Last: set(1, 1, "abcd"), LastCommitted: true},
@@ -193,7 +193,7 @@ func TestDamagedSnapshot(t *testing.T) {
 			for i := tt.first; i <= tt.last && i > 0; i++ {
 				must.Do(t, s.log.StoreLog(command(2, i)))
 			}
-			takeSnapshot(t, s, 1, 10, 1, "abc", &fsm.State{Index: 10, Term: 1})
+			takeSnapshot(t, s, 2, 10, 1, "abc", &fsm.State{Index: 10, Term: 2})
 			takeSnapshot(t, s, 2, 20, 1, "abc", &fsm.State{Index: 20, Term: 2})
 			list, err := s.snaps.List()
 			if err != nil || len(list) != 2 || list[0].Index != 20 {

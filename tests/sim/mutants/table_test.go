@@ -158,6 +158,11 @@ var mutants = []mutant{
 	{rule: "detect-witness-rollback", body: `return nil`, test: "./internal/cluster TestWitnessRemembers"},
 	{rule: "verify-log-entries", body: `return nil`, test: "./election/raftnode TestFlippedBitInLog"},
 	{rule: "detect-diverged-log", body: `return nil`, test: "./election/raftnode TestDivergedLogIsDetected"},
+	{
+		rule: "discard-log-that-snapshot-replaces",
+		body: `return 0, nil`,
+		test: "./election/raftnode TestUncommittedEntriesBelowSnapshot",
+	},
 	{rule: "list-unconfirmed-holders", body: ``, test: "./tests/sim TestUnconfirmedHold"},
 	{rule: "await-unconfirmed-holder", body: `return nil`, test: "./tests/sim TestUnconfirmedHold"},
 	{rule: "unlist-after-holder-applied", body: `return true`, test: "./tests/sim TestUnconfirmedHold"},

@@ -198,8 +198,7 @@ func (c *Cluster) truncateLog(s int, index uint64) {
 // further membership changes this can violate Raft's safety (see TestMutants), so the model does it
 // only if LostConfigurations is set.
 //
-// A log that does not continue from the snapshot is discarded. hashicorp/raft retains such a tail
-// until the leader's next message, but only if the tail is longer than Trailing.
+// A log that does not continue from the snapshot is discarded, as in raftnode.
 func (c *Cluster) InstallSnapshot(l int, term uint64, f int, snap *Snapshot, answered bool) (SendResult, []Applied) {
 	sv := c.servers[f]
 	if !sv.up || l == f {
