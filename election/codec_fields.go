@@ -2,7 +2,12 @@ package election
 
 // This file defines the fields of each lease message, in their order on the wire.
 
-import "github.com/quorate/quorate/fsm"
+import (
+	"math"
+	"time"
+
+	"github.com/quorate/quorate/fsm"
+)
 
 // partOffset is the byte offset of a renewal's part number, which follows the sender.
 const partOffset = len(magic) + 2 + 2*16
@@ -28,7 +33,7 @@ func (w *wireCodec) renewal(r *Renewal) {
 // not know a field ignore it. Only format version 0 rejects trailing bytes, so nodes at that
 // version are sent none of these fields.
 func (w *wireCodec) renewalTrailer(r *Renewal) {
-	hasOthers := r.Others.Say != 0 // always true at the versions that have Links
+	hasOthers := r.Others.Say != 0 // always true at the versions that have Links or a SyncTime
 	hasReaches := hasOthers || len(r.Reaches) > 0
 	hasDigest := hasReaches || r.List != Digest{}
 	if w.hasOptional(hasDigest || r.Raft.Role != 0, 1+8) {
@@ -52,19 +57,34 @@ func (w *wireCodec) renewalTrailer(r *Renewal) {
 	}
 	codeInt(w, 1, &r.Others.Say)
 	w.uint32List(&r.Others.Nodes, maxOthers)
-	w.linkCounters(&r.Links)
-}
-
-// linkCounters encodes or decodes the optional list of packet counters.
-func (w *wireCodec) linkCounters(links *[]LinkCounters) {
-	const itemSize = 4 + 2 + 2 + 4
-	present := len(*links) > 0
-	if w.decoding {
-		present = len(w.buf) > 0 && w.buf[0] <= MaxVoters && len(w.buf) > itemSize*int(w.buf[0])
-	}
-	if !present {
+	hasSyncTime := r.Raft.SyncTime >= time.Millisecond
+	if !w.hasLinkCounters(hasSyncTime || len(r.Links) > 0) {
 		return
 	}
+	w.linkCounters(&r.Links)
+	if w.hasOptional(hasSyncTime, 2) {
+		w.millis(&r.Raft.SyncTime)
+	}
+}
+
+// hasLinkCounters is like hasUint32List for the list of packet counters.
+func (w *wireCodec) hasLinkCounters(present bool) bool {
+	const itemSize = 4 + 2 + 2 + 4
+	if w.decoding {
+		return len(w.buf) > 0 && w.buf[0] <= MaxVoters && len(w.buf) > itemSize*int(w.buf[0])
+	}
+	return present
+}
+
+// millis encodes or decodes a duration as whole milliseconds in two bytes. A longer duration is
+// encoded as the largest value.
+func (w *wireCodec) millis(d *time.Duration) {
+	ms := uint16(min(d.Milliseconds(), math.MaxUint16))
+	codeInt(w, 2, &ms)
+	*d = time.Duration(ms) * time.Millisecond
+}
+
+func (w *wireCodec) linkCounters(links *[]LinkCounters) {
 	codeList(w, 1, MaxVoters, links, func(w *wireCodec, c *LinkCounters) {
 		codeInt(w, 4, &c.Voter)
 		codeInt(w, 2, &c.Sent)

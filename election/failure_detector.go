@@ -21,6 +21,7 @@ type FailureDetector struct {
 	lastRenewal    map[fsm.InstanceID]Instant // when the last new renewal of each node arrived
 	lastDatagram   map[fsm.InstanceID]Instant // when the last datagram of any kind arrived
 	reports        map[fsm.InstanceID]peerReport
+	syncTimes      map[fsm.InstanceID]time.Duration // see RecordSyncTime
 	lastTick       Instant
 	listeningSince Instant    // since when this node has been listening without a pause; see Tick
 	lostSince      onsetTimes // nodes that no majority receives from
@@ -76,6 +77,7 @@ func NewFailureDetector(self fsm.InstanceID, now Instant, lease, renew time.Dura
 		lastRenewal:    map[fsm.InstanceID]Instant{},
 		lastDatagram:   map[fsm.InstanceID]Instant{},
 		reports:        map[fsm.InstanceID]peerReport{},
+		syncTimes:      map[fsm.InstanceID]time.Duration{},
 		lastTick:       now,
 		listeningSince: now,
 		lostSince:      onsetTimes{},
@@ -139,6 +141,7 @@ func (fd *FailureDetector) Tick(now Instant) {
 			delete(fd.lastRenewal, id)
 			delete(fd.lastDatagram, id)
 			delete(fd.reports, id)
+			delete(fd.syncTimes, id)
 		}
 	}
 }
@@ -346,58 +349,4 @@ func (fd *FailureDetector) NextTimeout(now Instant, leader fsm.InstanceID, voter
 		}
 	}
 	return next, found
-}
-
-// witnessCampaignLeases is how many leases after the other voters a witness campaigns. See
-// NextCampaign.
-const witnessCampaignLeases = 2
-
-// NextCampaign returns when this node should campaign to replace an unreachable leader, or false if
-// it should not campaign. The reachable voters campaign one after another, CampaignStagger apart,
-// in the order of their instance IDs. last is the time of this node's previous campaign. The node
-// retries after every voter has had its slot and another lease has passed.
-//
-// witnesses reports which voters are witnesses; nil means that there are none. A witness may be far
-// away, and an election in which it campaigns at the same time as another voter has no winner. It
-// therefore campaigns two leases after the other voters.
-func (fd *FailureDetector) NextCampaign(
-	now Instant, leader fsm.InstanceID, voters VoterSet, witnesses func(fsm.InstanceID) bool, last Instant,
-) (Instant, bool) {
-	if leader.IsZero() || leader == fd.self || !voters.Has(fd.self) {
-		return 0, false
-	}
-	if !fd.CanDeclareLost(now) || !fd.HasMajorityReports(now, voters) {
-		return 0, false
-	}
-	since, missed := fd.missedSince.update(leader, now, !fd.isLeaderReachable(now, leader, voters))
-	if !missed {
-		return 0, false
-	}
-	if last >= since {
-		round := time.Duration(len(voters.Voters))*CampaignStagger + fd.lease
-		return last.Add(round), true
-	}
-	slot := 0
-	witnessDelay := time.Duration(0)
-	isWitness := func(id fsm.InstanceID) bool { return witnesses != nil && witnesses(id) }
-	if isWitness(fd.self) {
-		witnessDelay = witnessCampaignLeases * fd.lease
-	}
-	for _, id := range voters.Voters {
-		before := id.Compare(fd.self) < 0
-		if isWitness(id) != isWitness(fd.self) {
-			before = isWitness(fd.self)
-		}
-		if before && id != leader && !fd.Unreachable(now, id) {
-			slot++
-		}
-	}
-	if slot == 0 && witnessDelay == 0 {
-		return since, true
-	}
-	// Voters campaign in turn, CampaignStagger apart. Only the first starts shortly before the
-	// leader's lease ends; the turns of the others count from its end. Otherwise two elections
-	// could overlap and both fail, because on a busy machine an election takes longer than
-	// CampaignStagger.
-	return since.Add(fd.campaignLeadTime(leader) + witnessDelay + time.Duration(slot)*CampaignStagger), true
 }

@@ -23,19 +23,26 @@ func (h DiskHealth) Healthy() bool { return h.StalledSince.IsZero() && h.Err == 
 // A diskMonitor times the writes in progress and records whether the last one failed.
 type diskMonitor struct {
 	stallThreshold time.Duration
-	onChange       func(DiskHealth) // called with mu held, which keeps the reports in order
+	onChange       func(DiskHealth)    // called with mu held, which keeps the reports in order
+	onSyncTime     func(time.Duration) // like onChange, for a new median of the syncs
 
 	mu           sync.Mutex
 	nextID       int
 	inflight     map[int]time.Time // the start time of each write in progress
 	health       DiskHealth
 	writeLatency latencyRecorder // the durations of completed writes
-	writeErr     error           // the result of the last write
-	probeErr     error           // the result of the last probe
+	syncs        syncMeter
+	writeErr     error // the result of the last write
+	probeErr     error // the result of the last probe
 }
 
 func newDiskMonitor(stallThreshold time.Duration, onChange func(DiskHealth)) *diskMonitor {
-	return &diskMonitor{stallThreshold: stallThreshold, onChange: onChange, inflight: map[int]time.Time{}}
+	return &diskMonitor{
+		stallThreshold: stallThreshold,
+		onChange:       onChange,
+		onSyncTime:     func(time.Duration) {},
+		inflight:       map[int]time.Time{},
+	}
 }
 
 // trackWrite runs one write for hashicorp/raft and records its latency and result.
@@ -44,6 +51,24 @@ func (m *diskMonitor) trackWrite(write func() error) error {
 		m.writeLatency.add(elapsed)
 		m.writeErr = err
 	})
+}
+
+// measureSyncs returns a function that calls write, which syncs the given number of times, and takes
+// a sample of the sync time if write succeeds.
+func (m *diskMonitor) measureSyncs(syncs int, write func() error) func() error {
+	return func() error {
+		began := time.Now()
+		if err := write(); err != nil {
+			return err
+		}
+		sample := time.Since(began) / time.Duration(syncs)
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		if changed := m.syncs.add(sample); changed {
+			m.onSyncTime(m.syncs.median)
+		}
+		return nil
+	}
 }
 
 // track runs write while watching for a stall, and then calls record with m.mu held.
@@ -70,6 +95,12 @@ func (m *diskMonitor) recordFailure(err error) {
 	defer m.mu.Unlock()
 	m.writeErr = err
 	m.updateHealthLocked()
+}
+
+func (m *diskMonitor) isHealthy() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.health.Healthy()
 }
 
 // checkStalls updates the health after a write may have exceeded the stall threshold.

@@ -32,13 +32,19 @@ const (
 var probeData [probeSize]byte
 
 // runProbes probes the disk periodically until ctx is done. A hung disk can block it forever, so
-// callers must not wait for it to return.
-func (m *diskMonitor) runProbes(ctx context.Context, dir string) {
+// callers must not wait for it to return. before is Config.BeforeProbe.
+func (m *diskMonitor) runProbes(ctx context.Context, dir string, before func()) {
 	probe := diskProbe{dir: dir}
+	run := m.measureSyncs(1, func() error {
+		if before != nil {
+			before()
+		}
+		return probe.run()
+	})
 	record := func(err error, _ time.Duration) { m.probeErr = err }
 	for pause := probeInterval; syncx.Sleep(ctx, pause); {
 		pause = syncx.AlignedDelay(probeInterval)
-		if err := m.track(probe.run, record); err != nil {
+		if err := m.track(run, record); err != nil {
 			pause = probeRetryInterval
 		}
 	}
@@ -92,13 +98,21 @@ func probeAllocate(path string) error {
 	return cmp.Or(err, f.Close(), os.Remove(path))
 }
 
-// probeOverwrite writes one byte to a file that it keeps. Unlike fsync(2), O_DSYNC does not force
-// a journal commit for the file's new timestamp.
+// probeOverwrite writes one byte to a file that it keeps, and syncs it as bbolt does. Unlike fsync(2),
+// fdatasync(2) does not force a journal commit for the file's new timestamp.
 func probeOverwrite(path string) error {
-	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|unix.O_DSYNC, 0o600)
+	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
 	_, err = f.Write(probeData[:1])
+	err = cmp.Or(err, fdatasync(f))
 	return cmp.Or(err, f.Close())
+}
+
+func fdatasync(f *os.File) error {
+	if err := unix.Fdatasync(int(f.Fd())); err != nil {
+		return &os.PathError{Op: "sync", Path: f.Name(), Err: err}
+	}
+	return nil
 }

@@ -27,7 +27,7 @@ func TestDiskProbe(t *testing.T) {
 		m := newDiskMonitor(time.Second, func(h DiskHealth) { reports = append(reports, h) })
 		ctx, stop := context.WithCancel(t.Context())
 		defer stop()
-		go m.runProbes(ctx, dir+"/missing")
+		go m.runProbes(ctx, dir+"/missing", nil)
 		time.Sleep(3 * probeInterval)
 		synctest.Wait()
 		// The error is only the cause. The node's status puts its own summary in front of it.
@@ -37,7 +37,7 @@ func TestDiskProbe(t *testing.T) {
 		}
 		stop()
 		synctest.Wait()
-		go m.runProbes(t.Context(), dir)
+		go m.runProbes(t.Context(), dir, nil)
 		time.Sleep(probeInterval + 1)
 		synctest.Wait()
 		if len(reports) != 2 || !reports[1].Healthy() {

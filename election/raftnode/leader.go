@@ -17,8 +17,13 @@ const leadEnqueueTimeout = 250 * time.Millisecond
 // observe is the observer filter that hashicorp/raft calls for every event. It always returns
 // false, because the observer has no channel.
 func (n *Node) observe(o *raft.Observation) bool {
-	switch o.Data.(type) {
-	case raft.LeaderObservation, raft.RaftState:
+	switch data := o.Data.(type) {
+	case raft.LeaderObservation:
+		if id, err := fsm.ParseInstanceID(string(data.LeaderID)); err == nil {
+			n.lastLeader.Store(&LeaderInfo{ID: id, Term: o.Raft.CurrentTerm()})
+		}
+		n.leaderChanged.Notify()
+	case raft.RaftState:
 		n.leaderChanged.Notify()
 	}
 	return false
@@ -28,6 +33,7 @@ func (n *Node) observe(o *raft.Observation) bool {
 // term that this node leads. It runs until ctx is done.
 func (n *Node) watchLeader(ctx context.Context, r *raft.Raft) {
 	for {
+		n.updateElectionTimeout() // the voters or their sync times may have changed
 		info := n.currentLeader(r)
 		if info.Self && n.openedTerm.Load() != info.Term {
 			n.proposeLead(r, info.Term)

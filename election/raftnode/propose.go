@@ -115,32 +115,6 @@ func (n *Node) raftIfLeader() (*raft.Raft, error) {
 	return r, nil
 }
 
-// Campaign makes this node start an election immediately, by sending TimeoutNow to itself over its
-// own transport (design.md 3.4). This deposes any other leader. Campaign returns when the election
-// has started, without waiting for the result. It fails with ErrNotVoter if the node is not a voter
-// or has no log.
-func (n *Node) Campaign(ctx context.Context) error {
-	r := n.raft.Load()
-	if r == nil {
-		return ErrStopped
-	}
-	if r.LastIndex() == 0 || !n.VoterLog().Last.Has(n.cfg.Self.ID) {
-		return fmt.Errorf("campaign: %w", ErrNotVoter)
-	}
-	if r.State() == raft.Leader {
-		return nil
-	}
-	n.abortPreVote(ctx, r)
-	err := runWithContext(ctx, func() error {
-		request := raft.TimeoutNowRequest{RPCHeader: n.rpcHeader(n.id, n.addr)}
-		return n.trans.TimeoutNow(n.id, n.addr, &request, new(raft.TimeoutNowResponse))
-	})
-	if err != nil {
-		return fmt.Errorf("campaign: %w", err)
-	}
-	return nil
-}
-
 // AddNonvoter adds a node as a non-voter, so that it receives the log and can catch up. It must be
 // called on the leader. If the server is already configured, its address is updated and it keeps
 // any vote that it has. The voter set does not change.

@@ -135,10 +135,11 @@ func TestElectionOutlivesDeadConnections(t *testing.T) {
 		},
 		"transfer": func(p retryTransport) error { return p.TimeoutNow("n2", "", nil, nil) },
 	} {
-		if err := ask(retryTransport{&staleTransport{dead: maxPool}, &Node{}}); err != nil {
+		n := newNode(Config{}, &stores{voters: &voterTracker{}, disk: &diskMonitor{}})
+		if err := ask(retryTransport{&staleTransport{dead: maxPool}, n}); err != nil {
 			t.Errorf("%s request with a pool of dead connections = %v, want it retried until it succeeds", what, err)
 		}
-		if err := ask(retryTransport{&staleTransport{dead: 100}, &Node{}}); err == nil {
+		if err := ask(retryTransport{&staleTransport{dead: 100}, n}); err == nil {
 			t.Errorf("%s request to a dead process = nil, want an error", what)
 		}
 	}

@@ -47,15 +47,3 @@ func (n *Node) raiseTerm(ctx context.Context, r *raft.Raft, term uint64) {
 		n.requests.deliver(ctx, raft.RPC{Command: request, RespChan: make(chan raft.RPCResponse, 1)})
 	}
 }
-
-// abortPreVote makes this node a follower if it is a candidate whose pre-vote has not succeeded.
-// hashicorp/raft ignores TimeoutNow while it is a candidate, and remains one for a whole election
-// timeout after a failed pre-vote.
-//
-// An election that has passed its pre-vote is not disturbed, because it already has the pre-vote's
-// term. On a slow disk, repeated campaigns could otherwise keep it from ever finishing.
-func (n *Node) abortPreVote(ctx context.Context, r *raft.Raft) {
-	if r.State() == raft.Candidate {
-		n.raiseTerm(ctx, r, n.preVoteTerm.Load())
-	}
-}

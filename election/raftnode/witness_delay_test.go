@@ -67,9 +67,9 @@ func TestWitnessReceivesEntriesLast(t *testing.T) {
 			})
 		}
 		by.Store(int64(2 * time.Second))
-		if first, next := decide(), decide(); first < maxHostLag || first > 2*maxHostLag || next > maxHostLag/4 {
+		if first, next := decide(), decide(); first < minHostLag || first > 2*minHostLag || next > minHostLag/4 {
 			t.Errorf("while the other host is stalled, two commits took %v and %v, want %v to %v and at most %v",
-				first, next, maxHostLag, 2*maxHostLag, maxHostLag/4)
+				first, next, minHostLag, 2*minHostLag, minHostLag/4)
 		}
 		for _, late := range []bool{true, false} {
 			if l.hosts[0].IsLagging(other.self.ID) != late {

@@ -138,13 +138,14 @@ type BGPSpeaker interface {
 	Announce(group string, addrs []netip.Addr, pathLength int)
 }
 
-// Raft is the agent's interface to the local Raft node. Campaign starts an election on this node,
-// and RequestCampaign asks another node to start one. AddNonvoter replicates the log to a node
+// Raft is the agent's interface to the local Raft node. AddNonvoter replicates the log to a node
 // without giving it a vote.
 type Raft interface {
 	// Propose sends cmd to the current leader and waits until it is committed.
 	Propose(ctx context.Context, cmd fsm.Command) error
-	Campaign(ctx context.Context) error
+	// ReplaceLeader starts an election on this node, unless a leader of a later term is known.
+	ReplaceLeader(ctx context.Context, term uint64) error
+	// RequestCampaign asks another node to start an election.
 	RequestCampaign(ctx context.Context, node fsm.Node) error
 	// RecordRenewal tells Raft about a lease renewal that substitutes for a Raft heartbeat or for
 	// the response to one. See core.RaftContact for the arguments. It must not block.

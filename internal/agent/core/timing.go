@@ -33,6 +33,10 @@ func (s *NodeState) LongSilence(id fsm.InstanceID) time.Duration {
 	return 2 * s.Detector.SilenceTimeout(id)
 }
 
+// SlowestSync returns the longest sync time of any voter's disk, from which the waits for an election
+// or a commit are derived.
+func (s *NodeState) SlowestSync() time.Duration { return s.Detector.SlowestSync(s.VoterLog.Last) }
+
 // A late tick has four consequences, each with its own threshold:
 //
 //	late by more than     threshold            consequence

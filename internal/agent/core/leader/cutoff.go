@@ -7,13 +7,15 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/protocol"
 	"github.com/quorate/quorate/internal/protocol/feature"
 )
 
 // A node that loses one of two networks stays alive for the voters, so nothing replaces a leader that
 // cannot move that node's groups. This file changes the leader in those cases.
 
-// stalledLeaderDelay is how long a leader that has given up a group may take to reassign it.
+// stalledLeaderDelay is how long a leader that has given up a group may take to reassign it, on
+// fast disks.
 const stalledLeaderDelay = 500 * time.Millisecond
 
 // A stalledLeader records since when the leader of a term has owned a group that it has given up.
@@ -81,7 +83,8 @@ func (c *Controller) maybeReplaceCutOffLeader() {
 		c.stalled.since = s.Now
 		c.stalled.index = s.State.Index
 	}
-	delay := stalledLeaderDelay + time.Duration(slot)*election.CampaignStagger
+	sync := s.SlowestSync()
+	delay := stalledLeaderDelay + protocol.CommitWait(sync) + time.Duration(slot)*election.CampaignTurn(sync)
 	if c.stalled.replaced || s.Since(c.stalled.since) < delay {
 		return
 	}
@@ -93,7 +96,7 @@ func (c *Controller) maybeReplaceCutOffLeader() {
 	}
 	s.Log(core.Info, "starting an election: the leader is cut off, and has not reassigned its groups",
 		"leader", s.NodeName(s.Leader.ID))
-	s.Emit(core.Campaign{})
+	s.Emit(core.Campaign{Term: s.Leader.Term})
 }
 
 // leaderOwnsCutOffGroup reports whether the leader has recently reported that it is cut off from the

@@ -92,7 +92,7 @@ func (s *leaderSearch) Tick() {
 	f.askedAt = s.shared.Now
 	if f.neverLeads {
 		s.shared.Log(core.Info, "starting an election: the leader has not reached this node since it started")
-		s.shared.Emit(core.Campaign{})
+		s.shared.Emit(core.Campaign{Term: s.term})
 		return
 	}
 	s.shared.Log(core.Info, "asking for an election: the leader has not reached this node since it started",
@@ -108,10 +108,11 @@ const searchDelayDivisor = 16
 // blocks TCP, and the next one to f. It is short until each follower has been asked once. Then it grows
 // with the time waited, because each campaign raises this node's own term.
 func (s *leaderSearch) retryDelay(f *follower) time.Duration {
+	shortest := requestInterval(s.shared.SlowestSync())
 	if f.askedAt == 0 {
-		return time.Second
+		return shortest
 	}
-	return max(leaderSearchDelay, s.shared.Since(f.since)/searchDelayDivisor)
+	return max(shortest, leaderSearchDelay, s.shared.Since(f.since)/searchDelayDivisor)
 }
 
 // nextFollower returns the follower that was asked longest ago, of those that can help, or nil.

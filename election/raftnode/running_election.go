@@ -1,0 +1,101 @@
+package raftnode
+
+import (
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/protocol"
+)
+
+// A node knows of an election when it has voted in it, or when the candidate has announced it. A
+// candidate must write to its disk before it asks for votes, so without the announcement a disk that
+// has just become slow would hide its election from the next voter in turn.
+
+// announceDelay is how long a candidate may take to store its own vote before it announces its
+// election. A fast disk thus causes no additional requests.
+const announceDelay = election.CampaignStagger / 4
+
+// A candidacy is one candidate's attempt to win a term.
+type candidacy struct {
+	term      uint64
+	candidate raft.ServerAddress
+	seenAt    time.Time
+}
+
+// runningElection returns an election that can still finish, or nil if this node knows of none. An
+// election in which this node has refused its vote does not count, because this node may be the only
+// one that can win.
+func (n *Node) runningElection() *candidacy {
+	r := n.raft.Load()
+	if r == nil {
+		return nil
+	}
+	// The lease allows for the network and for busy hosts.
+	wait := protocol.VoteWait(n.slowestSync()) + min(n.cfg.Lease, protocol.MaxRaftTimeout)
+	isOpen := func(c *candidacy) bool {
+		return c != nil && c.term > n.lastLeader.Load().Term && time.Since(c.seenAt) < wait
+	}
+	if announced := n.lastAnnounced.Load(); isOpen(announced) && announced.term > r.CurrentTerm() {
+		return announced
+	}
+	if voted := n.lastVote.Load(); isOpen(voted) && voted.term == r.CurrentTerm() {
+		return voted
+	}
+	return nil
+}
+
+// An electionObserver is a stable store that notices this node's own elections and its votes.
+type electionObserver struct {
+	raft.StableStore
+	n *Node
+}
+
+// SetUint64 notices an election by its first write. A candidate that adopts another node's term
+// becomes a follower first.
+func (s electionObserver) SetUint64(key []byte, value uint64) error {
+	if r := s.n.raft.Load(); r != nil && string(key) == keyCurrentTerm && r.State() == raft.Candidate {
+		time.AfterFunc(announceDelay, func() { s.n.announceElection(value) })
+	}
+	return s.StableStore.SetUint64(key, value)
+}
+
+// Set notices a vote by its last write.
+func (s electionObserver) Set(key, value []byte) error {
+	if err := s.StableStore.Set(key, value); err != nil {
+		return err
+	}
+	if r := s.n.raft.Load(); r != nil && string(key) == keyLastVoteCand {
+		s.n.lastVote.Store(&candidacy{r.CurrentTerm(), raft.ServerAddress(value), time.Now()})
+	}
+	return nil
+}
+
+// announceElection tells the other voters of this node's election for a term, unless the node has
+// stored its vote by now or is unable to. The announcement is a pre-vote for an empty log, which
+// earlier releases refuse. Witnesses campaign last, and need none.
+func (n *Node) announceElection(term uint64) {
+	if voted := n.lastVote.Load(); voted != nil && voted.term >= term || !n.stores.disk.isHealthy() {
+		return
+	}
+	request := &raft.RequestPreVoteRequest{RPCHeader: n.rpcHeader(n.id, n.addr), Term: term}
+	for _, s := range n.servers() {
+		if s.ID != n.id && s.Suffrage == raft.Voter && !n.isWitness(s.ID) {
+			// Errors are ignored: the voters' turns usually keep the elections apart anyway.
+			go func() { _ = n.requests.RequestPreVote(s.ID, s.Address, request, new(raft.RequestPreVoteResponse)) }()
+		}
+	}
+}
+
+// isAnnouncement recognises a request from announceElection. A real candidate has a log.
+func isAnnouncement(request *raft.RequestPreVoteRequest) bool { return request.LastLogIndex == 0 }
+
+// onAnnouncement records the election that another voter has announced.
+func (n *Node) onAnnouncement(request *raft.RequestPreVoteRequest) {
+	id, err := fsm.ParseInstanceID(string(request.ID))
+	if err == nil && n.VoterLog().Last.Has(id) {
+		n.lastAnnounced.Store(&candidacy{request.Term, raft.ServerAddress(request.Addr), time.Now()})
+	}
+}
