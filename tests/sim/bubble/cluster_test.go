@@ -84,6 +84,7 @@ func newCluster(t *testing.T, n int, seed uint64) *testCluster {
 			c:       c,
 			i:       i,
 			kernel:  k,
+			drive:   drive{c: c},
 			dir:     dirOf(base, i),
 			keyFile: dirOf(base, i) + ".key",
 			role:    fsm.Member,
@@ -171,11 +172,13 @@ func (c *testCluster) run(d time.Duration) {
 	}
 }
 
-// await advances time until ok returns true, and returns the elapsed time. More than bound is a miss, and
-// a further misses.HealTime fails the test. what completes the phrase "waiting for".
+// await advances time until ok returns true, and returns the elapsed time. More than bound, plus the
+// delay of slow drives, is a miss, and a further misses.HealTime fails the test. what completes the phrase
+// "waiting for".
 func (c *testCluster) await(what string, bound time.Duration, ok func() bool) time.Duration {
 	c.t.Helper()
 	began := c.checker.now()
+	bound += c.diskDelay()
 	isLate := false
 	for !ok() {
 		waited := c.checker.now() - began
@@ -226,9 +229,10 @@ func (c *testCluster) unsettled() string {
 }
 
 // settle waits until the cluster has stayed settled for one second, and returns the time that it
-// took to get there.
+// took to get there. Slow drives extend the bound.
 func (c *testCluster) settle(bound time.Duration) time.Duration {
 	c.t.Helper()
+	bound += c.diskDelay()
 	began := c.checker.now()
 	since := c.checker.now()
 	for {

@@ -27,6 +27,9 @@ func TestLastingCuts(t *testing.T) {
 			t.Run(fmt.Sprintf("%s/%d", topo.name, n), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					c := topo.build(t, seed)
+					if seed%2 == 1 {
+						c.randomizeDisks()
+					}
 					c.form()
 					c.checkLastingCuts(n/(numCutCases/2) == 1, n)
 					c.killAll()
@@ -66,7 +69,7 @@ func (c *testCluster) checkLastingCuts(ownerLeads bool, pattern uint64) {
 			hasMajority = hasMajority || j < i && !isCut && !cut[[2]netip.Addr{to, from}]
 		}
 	}
-	limit := timing.CompoundFailover(lease, election.GraceWithBPFFence)
+	limit := timing.CompoundFailover(lease, election.GraceWithBPFFence) + 2*c.diskDelay()
 	c.run(limit)
 	if gap := c.gap(5 * time.Second); hasMajority && gap > 5*time.Millisecond {
 		c.fail("%v after the cuts, the VIP is down for %v although two voters reach each other, want it up", limit, gap)

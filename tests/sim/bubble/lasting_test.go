@@ -57,9 +57,9 @@ func (c *testCluster) prepare(leader *host) {
 	if err := leader.proc.member.Raft().Campaign(context.Background()); err != nil {
 		c.fail("Campaign() on %s failed: %v", leader.name(), err)
 	}
-	c.run(c.jitter(2*time.Second, 3*time.Second))
+	c.run(c.jitter(2*time.Second, 3*time.Second) + c.diskDelay())
 	if c.leader() != leader {
-		c.fail("%s is not the leader 2s after its campaign, want it to be", leader.name())
+		c.fail("%s is not the leader after its campaign, want it to be", leader.name())
 	}
 }
 

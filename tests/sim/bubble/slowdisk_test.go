@@ -1,0 +1,169 @@
+package bubble
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/tests/testutil/tier"
+)
+
+var (
+	fiveHosts = topology{"five hosts", func(t *testing.T, seed uint64) *testCluster { return newCluster(t, 5, seed) }}
+
+	ordinaryLeases = []time.Duration{config.DefaultLease, time.Second, 3 * time.Second}
+)
+
+// forEachSize runs a test on a formed cluster of each topology and lease. The short tier has only the
+// default lease.
+func forEachSize(t *testing.T, runs int, test func(c *testCluster)) {
+	for i, topo := range append(slices.Clone(topologies), fiveHosts) {
+		for j, lease := range ordinaryLeases {
+			t.Run(fmt.Sprintf("%s/%v", topo.name, lease), func(t *testing.T) {
+				if lease != config.DefaultLease {
+					tier.Long(t)
+				}
+				for s := range seedRange(runs) {
+					synctest.Test(t, func(t *testing.T) {
+						c := topo.build(t, s*100+uint64(10*i+j)) // other hardware for each cluster
+						c.lease = lease
+						c.verbose = true
+						c.form()
+						test(c)
+						c.killAll()
+					})
+				}
+			})
+		}
+	}
+}
+
+// TestOrdinaryDisks is the random search on slow disks. A leading owner is lost in each way, and must be
+// replaced within the worst case that `quorate check` prints. The cluster must then recover from a power
+// cut of all hosts and from random faults, and come to rest.
+func TestOrdinaryDisks(t *testing.T) {
+	tier.Long(t)
+	forEachSize(t, max(1, numSeeds()/5), func(c *testCluster) {
+		c.randomizeDisks()
+		deaf := ownerLoss{"stops receiving", (*testCluster).dropInbound, func(c *testCluster, _ *host) { c.net.healAll() }}
+		// ownerLosses would leave an isolated host its path to a shared witness.
+		for _, l := range []ownerLoss{ownerLosses[0], powerCut, ownerLosses[3], deaf} {
+			c.loseLeadingOwner(l)
+		}
+
+		c.awaitRest()
+		c.checker.tracef("all hosts lose power")
+		for _, h := range c.hosts {
+			c.kill(h, true)
+		}
+		c.settle(settleBound)
+
+		c.randomizeConditions()
+		for range faultsPerRun / 2 {
+			c.run(c.jitter(0, 2*c.lease))
+			c.fault()
+		}
+		c.heal()
+		c.settle(settleBound)
+		c.awaitRest()
+		c.staysAtRest(10 * time.Second)
+	})
+}
+
+// TestPowerCutOnSlowDisks checks the usual cost of a failover at 50 ms for each sync: one election, which
+// nothing disturbs.
+func TestPowerCutOnSlowDisks(t *testing.T) {
+	forEachSize(t, max(1, numSeeds()/5), func(c *testCluster) {
+		c.setSyncTime(50 * time.Millisecond)
+		limit := c.lease + 1500*time.Millisecond
+		if took := c.loseLeadingOwner(powerCut); took > limit {
+			c.missf("the VIP was down for %v after a power cut, want at most %v", took, limit)
+		}
+	})
+}
+
+// TestDisksSlowDownAtFailure covers storage that becomes slow just as a host fails, for example because
+// that host's other virtual machines restart. The nodes have measured only the fast disks.
+func TestDisksSlowDownAtFailure(t *testing.T) {
+	forEachSize(t, max(1, numSeeds()/5), func(c *testCluster) {
+		c.loseLeadingOwner(ownerLoss{"loses power as the disks slow down", func(c *testCluster, h *host) {
+			c.setSyncTime(50 * time.Millisecond)
+			powerCut.begin(c, h)
+		}, powerCut.end})
+	})
+}
+
+var powerCut = ownerLosses[1]
+
+// loseLeadingOwner injects the loss of an owner that is the leader too, and returns the time until
+// another host serves the VIP. The first new leader must not be deposed meanwhile.
+func (c *testCluster) loseLeadingOwner(l ownerLoss) time.Duration {
+	c.t.Helper()
+	c.awaitRest()
+	old := c.owner()
+	if c.leader() != old {
+		c.campaign(old)
+		c.await("the owner to win its campaign", takeoverBound, func() bool { return c.leader() == old })
+		c.awaitRest()
+	}
+	c.run(c.jitter(0, c.lease))
+	c.checker.tracef("the leading owner %s %s", old.name(), l.name)
+	l.begin(c, old)
+	worst := config.WorstFailover(c.lease, election.GraceWithBPFFence)
+	took := c.await("another host to take over from a leading owner that "+l.name, worst, func() bool {
+		k := c.checker.holder(vips[0])
+		return k != nil && k != old.kernel
+	})
+	c.checker.tracef("%s served after %v", vips[0], took)
+	if gap := c.gap(2 * time.Second); gap > 5*time.Millisecond {
+		c.missf("after the takeover the VIP was down again for %v, want at most 5ms", gap)
+	}
+	l.end(c, old)
+	c.settle(settleBound)
+	return took
+}
+
+// A raftPosition is the term and the last log index of one host.
+type raftPosition struct{ term, index uint64 }
+
+func (c *testCluster) raftPositions() (all []raftPosition) {
+	for _, h := range c.hosts {
+		stats := h.proc.member.Raft().Stats()
+		all = append(all, raftPosition{stats.Term, stats.LastIndex})
+	}
+	return all
+}
+
+// restTime is how long a cluster must hold no election and write no entry to be at rest. By then each
+// node has measured its disk, and a shared witness confirms leases.
+const restTime = 16 * time.Second
+
+// awaitRest waits until all hosts have had the same log for restTime.
+func (c *testCluster) awaitRest() {
+	c.t.Helper()
+	var last []raftPosition
+	var since time.Duration
+	c.await("the cluster to come to rest", settleBound+2*restTime, func() bool {
+		c.run(100 * time.Millisecond)
+		now := c.raftPositions()
+		if !slices.Equal(now, last) || len(slices.Compact(slices.Clone(now))) > 1 {
+			last = now
+			since = c.checker.now()
+		}
+		return c.checker.now()-since >= restTime
+	})
+}
+
+// staysAtRest fails the test if any host starts an election or writes a log entry within d.
+func (c *testCluster) staysAtRest(d time.Duration) {
+	c.t.Helper()
+	before := c.raftPositions()
+	c.run(d)
+	if after := c.raftPositions(); !slices.Equal(before, after) {
+		c.fail("the terms and log indexes of a settled cluster went from %v to %v, want no change", before, after)
+	}
+}
