@@ -13,13 +13,6 @@ import (
 	"github.com/quorate/quorate/internal/util/humanize"
 )
 
-// Thresholds for disk write latency, in milliseconds. Raft's timeouts are 500 ms
-// (election/raftnode).
-const (
-	slowDiskMS   = 100
-	brokenDiskMS = 500
-)
-
 // filterBytesPerAddr is the socket memory that the kernel needs per VIP for the socket filter that
 // detects other hosts claiming a VIP. It counts against net.core.optmem_max.
 const filterBytesPerAddr = 32
@@ -146,29 +139,6 @@ func (e hostEvaluator) checkFence() {
 		e.addHostFinding(finding.Warning, finding.PacketPriority,
 			"nftables sets the priority of packets after quorate has marked them, in chain %s",
 			strings.Join(fence.PriorityChains, ", "))
-	}
-}
-
-func (e hostEvaluator) checkDisk() {
-	d := e.Host.Disk
-	switch {
-	case d.Path == "":
-	case d.Problem != "":
-		e.addHostFinding(finding.Broken, finding.Disk, "%s: %s", d.Path, d.Problem)
-	case d.PendingMS >= brokenDiskMS || d.Writes > 0 && d.MedianMS >= brokenDiskMS:
-		e.addHostFinding(finding.Broken, finding.Disk, "%s: fsync takes %s or longer",
-			d.Path, humanize.FixedMillis(max(d.MedianMS, d.PendingMS)))
-	case d.MedianMS >= slowDiskMS:
-		e.addHostFinding(finding.Warning, finding.Disk, "%s: fsync takes %s (maximum %s), which delays every failover",
-			d.Path, humanize.FixedMillis(d.MedianMS), humanize.FixedMillis(d.MaxMS))
-	case d.MaxMS >= brokenDiskMS:
-		e.addHostFinding(finding.Note, finding.Disk, "%s: one of %d fsync calls took %s; the median is %s",
-			d.Path, d.Writes, humanize.FixedMillis(d.MaxMS), humanize.FixedMillis(d.MedianMS))
-	case d.Writes == 0:
-		e.addHostFinding(finding.Note, finding.Unknown, "disk: the test ended before the first write to %s", d.Path)
-	default:
-		e.addHostFinding(finding.OK, finding.Disk, "fsync takes %s (maximum %s)",
-			humanize.FixedMillis(d.MedianMS), humanize.FixedMillis(d.MaxMS))
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/tests/testutil/coretest"
@@ -51,5 +52,33 @@ func TestNewGroup(t *testing.T) {
 	if found := diagnose.Findings(s.Core.Status(s.Now)); s.VIP().New || diagnose.Verdict(found) != finding.Outage {
 		t.Errorf("a group that has had no owner for 4s has New = %t and the findings %v, want false and an outage",
 			s.VIP().New, found)
+	}
+}
+
+// The status has the sync time of each node that it hears from, and the slowest one of the voters.
+func TestStatusOfDisks(t *testing.T) {
+	c := coretest.NewCluster(t, 3, 0)
+	c.SetVoters(c.Nodes[:2]...)
+	syncTimes := map[fsm.InstanceID]time.Duration{
+		c.Nodes[1].ID: 50 * time.Millisecond,
+		c.Nodes[2].ID: 120 * time.Millisecond,
+	}
+	c.EditRenewal = func(n fsm.Node, r *election.Renewal) { r.Raft.SyncTime = syncTimes[n.ID] }
+	c.Step(core.SyncTimeChanged{SyncTime: 3 * time.Millisecond})
+	c.Run(2 * coretest.RenewInterval)
+	s := c.Core.Status(c.Now)
+	for i, want := range []float64{3, 50, 120} {
+		if m := s.Members[i]; m.SyncMS != want {
+			t.Errorf("SyncMS of %s = %v, want %v", m.Name, m.SyncMS, want)
+		}
+	}
+	if s.SlowestSyncMS != 50 {
+		t.Errorf("SlowestSyncMS = %v, want the 50 of n2, because n3 has no vote", s.SlowestSyncMS)
+	}
+
+	c.Dead[c.Nodes[2].ID] = true
+	c.Run(4 * coretest.Lease)
+	if got := c.Core.Status(c.Now).Members[2].SyncMS; got != 0 {
+		t.Errorf("SyncMS of an unreachable node = %v, want 0", got)
 	}
 }
