@@ -13,6 +13,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/cli/checkreport"
+	"github.com/quorate/quorate/internal/cli/timing"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/internal/preflight"
@@ -29,6 +30,9 @@ func newCheckCommand() *cobra.Command {
 show what the daemon will do with it: the interface of each VIP, routes, rules, VRRP adverts,
 timers and the worst-case failover time. If a witness is configured, its latency is measured.
 Nothing is changed. FILE defaults to /etc/quorate/quorate.yaml; use - for standard input.
+
+The worst case includes the time for the voters' disks if the daemon at the file's socket reports
+it, and otherwise assumes fast disks. Whether the file is valid never depends on the disks.
 
 On a node of a cluster, the command also warns if the file's vips, checks or hooks were edited but
 not applied. Only "quorate apply" activates them; a restart does not.
@@ -63,8 +67,10 @@ validation in an editor.`,
 			if err != nil {
 				return err
 			}
-			r.CompareWithCluster(func(socket string) (*fsm.State, error) { return fetchState(cmd.Context(), socket) })
-			return printCheckReport(cmd, r)
+			ctx, cancel := context.WithTimeout(cmd.Context(), checkDaemonTimeout)
+			defer cancel()
+			r.CompareWithCluster(func(socket string) (*fsm.State, error) { return fetchState(ctx, socket) })
+			return printCheckReport(cmd, r, fetchDisks(ctx, r))
 		},
 	}
 	addJSONFlag(c)
@@ -73,22 +79,36 @@ validation in an editor.`,
 	return c
 }
 
-// fetchStateTimeout limits how long `quorate check` waits for a daemon, which it does not need.
-const fetchStateTimeout = 2 * time.Second
+// checkDaemonTimeout limits how long `quorate check` waits in total for a daemon, which it does not
+// need.
+const checkDaemonTimeout = 2 * time.Second
 
 func fetchState(ctx context.Context, socket string) (*fsm.State, error) {
-	ctx, cancel := context.WithTimeout(ctx, fetchStateTimeout)
-	defer cancel()
 	client := api.NewClient(socket, version)
 	defer client.Close()
 	return client.State(ctx)
 }
 
+// fetchDisks asks the daemon at the socket of a checked file for the sync times of the voters. It
+// returns the zero value unless a node of the file's cluster replies.
+func fetchDisks(ctx context.Context, r preflight.Result) timing.Disks {
+	if !r.OK || r.Config.Election != config.ElectRaft {
+		return timing.Disks{}
+	}
+	client := api.NewClient(r.Config.Socket, version)
+	defer client.Close()
+	st, err := client.Status(ctx)
+	if err != nil || st.Cluster != r.Config.Cluster {
+		return timing.Disks{}
+	}
+	return timing.DisksOf(st)
+}
+
 // printCheckReport prints the result of a configuration check. Errors go to stderr in compiler
 // style, unless they are part of the JSON output, and everything else goes to stdout. It returns an
 // error unless the report is OK.
-func printCheckReport(cmd *cobra.Command, result preflight.Result) error {
-	r := checkreport.New(result)
+func printCheckReport(cmd *cobra.Command, result preflight.Result, disks timing.Disks) error {
+	r := checkreport.New(result, disks)
 	err := printResult(cmd, r, func(p *termui.Page) {
 		for _, n := range r.Notes {
 			p.Printf("note: %s\n", n)

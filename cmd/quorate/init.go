@@ -19,6 +19,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/cli/setup"
+	"github.com/quorate/quorate/internal/cli/timing"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/host/stale"
 	"github.com/quorate/quorate/internal/initsys"
@@ -269,7 +270,7 @@ func (o *initOptions) checkAndStartDaemon(cmd *cobra.Command, files setup.Files)
 	if note := setup.LeaseNote(os.DirFS("/"), files.Config); note != "" && !leaseWasChosen {
 		r.Notes = append(r.Notes, note)
 	}
-	if err := printCheckReport(cmd, r); err != nil && !r.Starts {
+	if err := printCheckReport(cmd, r, timing.Disks{}); err != nil && !r.Starts {
 		return fmt.Errorf("%w; correct the file, then %s", err, initsys.Daemon.Enable())
 	}
 	if o.noStart {

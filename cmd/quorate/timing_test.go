@@ -42,6 +42,11 @@ func TestExplainTiming(t *testing.T) {
 	}
 	b := must.Get(json.MarshalIndent(r, "", "  "))(t)
 	goldenText(t, "timing-json", string(b)+"\n")
+	slow := st
+	slow.FormatVersion = fsm.Level
+	slow.SlowestSyncMS = 50
+	r = timing.NewReport(slow, timingDocument())
+	goldenText(t, "timing-slow-disks", text(0))
 	st.Fence = "lifetime"
 	st.LeaseMS = 3000
 	st.RenewMS = 1000

@@ -55,7 +55,7 @@ func (n *singleNode) check(want string) {
 	n.t.Helper()
 	var code int
 	var stdout, stderr string
-	eventually.RetryStalled(n.t, fetchStateTimeout, func() bool {
+	eventually.RetryStalled(n.t, checkDaemonTimeout, func() bool {
 		code, stdout, stderr = quorate(n.t, "check", n.file)
 		return strings.Contains(stdout, want)
 	})

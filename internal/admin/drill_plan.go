@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
@@ -46,7 +47,7 @@ func (r *drillRun) plan(ctx context.Context, req api.TryRequest) (objections []s
 		Groups:          []string{req.Group},
 		Probes:          []string{},
 		DurationMS:      req.Duration().Milliseconds(),
-		WorstFailoverMS: election.Millis(config.WorstFailover(r.Config.Lease, r.Config.Grace())),
+		WorstFailoverMS: election.Millis(worstFailover(r.Config, r.st)),
 		BeforeActive:    v.BeforeActive,
 	}
 	e, err := r.Agent.Explain(ctx, req.Group)
@@ -67,6 +68,11 @@ func (r *drillRun) plan(ctx context.Context, req api.TryRequest) (objections []s
 	objections = append(healthObjections(r.st, v, req.Kill), checkDuration(r.report.TryPlan)...)
 	objections = append(objections, r.chooseNext(e, v, req)...)
 	return append(objections, r.selectProbes(ctx)...), nil
+}
+
+// worstFailover returns the longest outage with which a drill passes, on a node with status st.
+func worstFailover(cfg *config.Config, st nodestatus.Status) time.Duration {
+	return config.WorstFailoverWithDisks(cfg.Lease, cfg.Grace(), humanize.FromMillis(st.SlowestSyncMS))
 }
 
 // chooseNext sets the node that takes over in the drill, and returns the objections to that takeover.

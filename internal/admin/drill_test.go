@@ -8,8 +8,10 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/api"
+	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/doctor/drill"
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/protocol"
 )
 
 // healthyCluster returns the status of a healthy three-node cluster, and of a group that n1 owns.
@@ -219,5 +221,14 @@ func TestProbeResult(t *testing.T) {
 	}
 	if !stopped {
 		t.Error("waitForProbeResult with Stop left the probe running, want it stopped")
+	}
+}
+
+func TestWorstFailoverIncludesDisks(t *testing.T) {
+	cfg := &config.Config{Lease: config.DefaultLease, Fence: config.BPF}
+	fast := worstFailover(cfg, nodestatus.Status{})
+	slow := worstFailover(cfg, nodestatus.Status{SlowestSyncMS: 50})
+	if want := protocol.DiskDelay(50 * time.Millisecond); slow-fast != want {
+		t.Errorf("worstFailover() = %v on fast disks and %v at 50 ms a sync, want a difference of %v", fast, slow, want)
 	}
 }

@@ -81,7 +81,7 @@ type TryPlan struct {
 	SelfMeasured bool `json:"self_measured,omitempty"`
 	// The maximum time for which the VIP is probed.
 	DurationMS int64 `json:"for_ms"`
-	// The longest outage that the configuration allows.
+	// The longest outage that the configuration and the voters' disks allow.
 	WorstFailoverMS float64 `json:"worst_failover_ms"`
 	// The group has a before_active hook. The time that its hooks take adds to the worst case.
 	BeforeActive bool `json:"before_active,omitempty"`

@@ -6,6 +6,7 @@ import (
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/protocol"
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
@@ -21,6 +22,14 @@ const failoverMargin = 600 * time.Millisecond
 // successor: the time until the voters consider the old owner's lease expired, plus failoverMargin.
 func WorstFailover(lease, grace time.Duration) time.Duration {
 	return election.AddDriftMargin(lease+grace) + failoverMargin
+}
+
+// WorstFailoverWithDisks returns the worst-case failover time that operators are told:
+// WorstFailover plus the time for the voters' disks, the slowest of which takes sync for one sync.
+// Validation must use WorstFailover instead, so that the validity of a file never depends on a
+// measurement.
+func WorstFailoverWithDisks(lease, grace, sync time.Duration) time.Duration {
+	return WorstFailover(lease, grace) + protocol.DiskDelay(sync)
 }
 
 // Grace returns the node's grace period: how long traffic for a VIP might still pass after the

@@ -47,6 +47,8 @@ type clusterPlan struct {
 	WorstFailoverMS float64 `json:"worst_failover_ms"`
 	// The maximum time to replace a lost owner if several faults coincide.
 	CompoundFailoverMS float64 `json:"compound_failover_ms"`
+	// The share of the voters' disks in the worst case, according to the running daemon.
+	Disks timing.Disks `json:"disks"`
 	// The shared witness; absent if none is configured.
 	Witness *witnessPlan `json:"witness,omitempty"`
 }
@@ -148,7 +150,7 @@ type preemptPlan struct {
 	DelayMS float64 `json:"delay_ms"` // the delay before preempting
 }
 
-func newPlan(r preflight.Result) *Plan {
+func newPlan(r preflight.Result, disks timing.Disks) *Plan {
 	cfg := r.Config
 	p := &Plan{
 		Election: cfg.Election.String(),
@@ -160,6 +162,7 @@ func newPlan(r preflight.Result) *Plan {
 		Checks:   slicesx.Map(cfg.Document.Checks, newHealthCheckPlan),
 	}
 	if cfg.Election == config.ElectRaft {
+		sync := disks.SyncTime()
 		p.SingleOwner = true
 		p.clusterPlan = &clusterPlan{
 			Role:               cfg.Role.String(),
@@ -170,8 +173,9 @@ func newPlan(r preflight.Result) *Plan {
 			FenceAttached:      r.FenceAttached,
 			LeaseMS:            election.Millis(cfg.Lease),
 			RenewMS:            election.Millis(cfg.Renew),
-			WorstFailoverMS:    election.Millis(config.WorstFailover(cfg.Lease, cfg.Grace())),
-			CompoundFailoverMS: election.Millis(timing.CompoundFailover(cfg.Lease, cfg.Grace())),
+			WorstFailoverMS:    election.Millis(config.WorstFailoverWithDisks(cfg.Lease, cfg.Grace(), sync)),
+			CompoundFailoverMS: election.Millis(timing.CompoundFailoverWithDisks(cfg.Lease, cfg.Grace(), sync)),
+			Disks:              disks,
 			Witness:            newWitnessPlan(cfg, r.Witness),
 		}
 	}

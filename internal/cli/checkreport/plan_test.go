@@ -7,6 +7,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/quorate/quorate/internal/cli/timing"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/preflight"
 )
@@ -41,7 +42,7 @@ checks:
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, got, _ := strings.Cut(newPlan(preflight.Result{Config: cfg, Links: links}).Text(), "group ")
+	_, got, _ := strings.Cut(newPlan(preflight.Result{Config: cfg, Links: links}, timing.Disks{}).Text(), "group ")
 	want := `web: 10.0.0.200/24 on eth0, 10.0.0.201/24 on eth0 (label eth0:x, no prefix route, permanent); placement priority; no VRRP adverts
   health checks: page, proxy; priorities: n1 150, n2 100; fails back to a preferred node after 5 s
   route to 0.0.0.0/0 via 10.0.0.254 on eth0, table 100

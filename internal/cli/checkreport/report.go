@@ -3,6 +3,7 @@
 package checkreport
 
 import (
+	"github.com/quorate/quorate/internal/cli/timing"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/preflight"
@@ -35,8 +36,9 @@ type findingJSON struct {
 	Message string     `json:"what"`  // human-readable description, with the position and the fix
 }
 
-// New returns the report for the result of preflight.Check.
-func New(r preflight.Result) Report {
+// New returns the report for the result of preflight.Check. disks affects only the failover times
+// in the plan, and never the verdict.
+func New(r preflight.Result, disks timing.Disks) Report {
 	out := Report{
 		OK:       r.OK,
 		Valid:    r.Valid,
@@ -55,7 +57,7 @@ func New(r preflight.Result) Report {
 		}
 	}
 	if r.OK || r.Valid {
-		out.Plan = newPlan(r)
+		out.Plan = newPlan(r, disks)
 	}
 	return out
 }

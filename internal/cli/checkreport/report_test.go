@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/quorate/quorate/internal/cli/timing"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/internal/preflight"
@@ -20,7 +21,7 @@ func TestFindingsAreListedTwice(t *testing.T) {
 		{Finding: diagnose.Finding{ID: "script", Message: "odd"}, Detail: &config.Error{Text: "odd"}},
 		{Finding: diagnose.Finding{ID: "config", Message: "wrong"}, IsError: true,
 			Detail: &config.Error{Text: "wrong"}},
-	}})
+	}}, timing.Disks{})
 	want := `{"ok":false,"starts":false,"file":"f","warnings":["odd"],"errors":[{"text":"wrong"}],"findings":[` +
 		`{"id":"script","level":"warning","what":"odd"},{"id":"config","level":"error","what":"wrong"}]}`
 	if got := string(must.Get(json.Marshal(r))(t)); got != want {
@@ -38,7 +39,7 @@ func TestWitnessInPlan(t *testing.T) {
 		"this lease allows a one-way latency of up to 41.6 ms": {},
 		"one-way latency 50.5 ms; minimum lease 303 ms":        {OneWayMS: 50.5, MinLeaseMS: 303},
 	} {
-		got := New(preflight.Result{Valid: true, Config: cfg, Witness: measured}).Plan.Text()
+		got := New(preflight.Result{Valid: true, Config: cfg, Witness: measured}, timing.Disks{}).Plan.Text()
 		if !strings.Contains(got, "witness 198.51.100.7:7950: "+want+"\n") {
 			t.Errorf("the plan for the latency %+v is\n%s\nwant it to contain %q", measured, got, want)
 		}

@@ -24,6 +24,7 @@ func (p *Plan) Text() string {
 			humanize.PreciseDuration(m.LeaseMS), humanize.PreciseDuration(m.RenewMS),
 			diagnose.DescribeFence(m.Fence, m.FenceAttached),
 			humanize.PreciseDuration(math.Ceil(m.WorstFailoverMS*10)/10))
+		b.Printf("that time %s\n", m.Disks.Describe())
 		b.Printf("if several faults coincide, a failover can take %s; `quorate explain timing` shows why\n",
 			humanize.PreciseDuration(m.CompoundFailoverMS))
 		if m.Witness != nil {

@@ -15,9 +15,11 @@ import (
 func WriteTiming(p *termui.Page, r *timing.Report) {
 	p.StyledLine(termui.Strong, "worst-case failover time: %s (%s)",
 		humanize.PreciseDuration(r.WorstFailoverMS), r.Node)
-	p.Line("This assumes a failed election round and a slow disk. A typical failover takes about one lease.")
+	p.Line("This allows for a failed election round. On fast disks, a typical failover takes about one lease.")
+	p.Line("The worst case %s.", r.Disks.Describe())
 	p.Line("If several faults coincide, a failover can take %s: add three leases for an owner that cannot receive, "+
-		"%s for a hung disk, three times raft-election, and not-open or %s, whichever is longer.",
+		"%s for a hung disk, three times raft-heartbeat, disk for a second election, and not-open or %s, "+
+		"whichever is longer.",
 		humanize.PreciseDuration(r.CompoundFailoverMS), humanize.PreciseDuration(election.Millis(protocol.DiskStall)),
 		humanize.PreciseDuration(election.Millis(protocol.UnreachedTimeout)))
 	if len(r.BeforeActive) > 0 {

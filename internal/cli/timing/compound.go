@@ -21,3 +21,9 @@ func CompoundFailover(lease, grace time.Duration) time.Duration {
 	failedTakeover := max(election.TakeoverTimeoutLeases*lease, protocol.UnreachedTimeout)
 	return detection + protocol.DiskStall + fallbackElection + failedTakeover + config.WorstFailover(lease, grace)
 }
+
+// CompoundFailoverWithDisks is to CompoundFailover what config.WorstFailoverWithDisks is to
+// config.WorstFailover. The disks count twice, because the faults may cause a second election.
+func CompoundFailoverWithDisks(lease, grace, sync time.Duration) time.Duration {
+	return CompoundFailover(lease, grace) + 2*protocol.DiskDelay(sync)
+}

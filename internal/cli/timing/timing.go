@@ -14,6 +14,7 @@ import (
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/host"
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/protocol"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/slicesx"
 	"github.com/quorate/quorate/vipctl"
@@ -30,6 +31,7 @@ type Report struct {
 	WorstFailoverMS float64 `json:"worst_failover_ms"`
 	// the same maximum if several faults coincide
 	CompoundFailoverMS float64   `json:"compound_failover_ms"`
+	Disks              Disks     `json:"disks"`    // the share of the voters' disks in the worst case
 	Timeouts           []Timeout `json:"timeouts"` // every timeout of the node
 	// The groups with a before_active hook. The worst case excludes the time that their hooks take.
 	BeforeActive []string `json:"before_active,omitempty"`
@@ -97,54 +99,66 @@ func NewReport(st nodestatus.Status, doc fsm.Document) *Report {
 		// Older daemons do not report the lease's grace period, so use the default for this mode.
 		grace = election.GraceWithLifetimeFence
 	}
-	worst := config.WorstFailover(lease, grace)
-	r := &Report{Node: st.Node, Fence: st.Fence, WorstFailoverMS: election.Millis(worst)}
-	r.CompoundFailoverMS = election.Millis(CompoundFailover(lease, grace))
+	disks := DisksOf(st)
+	sync := disks.SyncTime()
+	worst := config.WorstFailoverWithDisks(lease, grace, sync)
+	r := &Report{Node: st.Node, Fence: st.Fence, WorstFailoverMS: election.Millis(worst), Disks: disks}
+	r.CompoundFailoverMS = election.Millis(CompoundFailoverWithDisks(lease, grace, sync))
 	r.Voters, _ = st.VoterCounts()
-	recordLifetime := election.AddDriftMargin(lease + grace)
-	restartWait := election.WaitAfterRestart(lease + grace)
-	add := func(name string, d time.Duration, text string) {
-		r.Timeouts = append(r.Timeouts, Timeout{name, election.Millis(d), text})
-	}
-	add("renew", renew, "interval at which an owner renews its lease with the voters")
-	add("lease", lease, "how long an owner may hold a VIP after sending a renewal that a majority confirmed; a node "+
-		"that is unreachable from a majority for this long is declared lost")
-	add("grace", grace, "how long after the lease expires a frame may still leave the host")
-	add("note", recordLifetime, "how long a voter blocks other nodes after confirming a lease: lease plus grace, "+
-		"plus 1 % for clock drift")
-	add("announce-guard", election.AnnounceDeadlineMargin, "no announcements are sent this close to the lease's expiry")
-	add("campaign-step", election.CampaignStagger,
-		"delay between the voters' election campaigns, in a fixed order, if "+
-			"the leader is lost too")
-	add("not-open", election.TakeoverTimeoutLeases*lease, "an owner that is not serving its group after this time is "+
-		"replaced; doubles with each consecutive failure")
-	add("probe", host.ProbeDuration,
-		"duration of the address conflict probe before a node serves a group for the first time")
-	add("restart-wait", restartWait, "how long a voter confirms no leases after starting; wait until it is ready "+
-		"before restarting the next node")
-	add("max-hold", doc.MaxHold, "maximum lease plus grace that the cluster configuration allows any node")
-	add("voter-spacing", election.VoterChangeInterval(doc.MaxHold),
-		"minimum time between changes of the voters; a node gains or loses its vote after this delay")
-	add("raft-heartbeat", raftnode.TimeoutForLease(lease),
-		"Raft heartbeat timeout: fallback election if a follower has no "+
-			"contact with a leader for one to two times this")
-	add("raft-election", raftnode.TimeoutForLease(lease),
-		"Raft election timeout: an election without a winner is retried "+
-			"after one to two times this")
-	r.SafetyArgument = safetyArgument(r.Voters, lease, grace, recordLifetime, restartWait)
+	r.Timeouts = timeouts(lease, renew, grace, sync, doc.MaxHold)
+	r.SafetyArgument = safetyArgument(r.Voters, lease, grace)
 	r.Groups = slicesx.Map(doc.Groups, func(g fsm.Group) Group { return groupTiming(g, worst) })
 	for _, g := range doc.Groups {
 		if doc.HasBeforeActive(&g) {
 			r.BeforeActive = append(r.BeforeActive, g.Name)
 		}
 	}
-	r.Leases = compareLeases(lease, renew, grace, len(st.Members))
+	r.Leases = compareLeases(lease, renew, grace, sync, len(st.Members))
 	return r
+}
+
+// timeouts lists the timeouts of a node. sync is the time of one sync on the slowest voter's disk.
+func timeouts(lease, renew, grace, sync, maxHold time.Duration) (all []Timeout) {
+	add := func(name string, d time.Duration, text string) {
+		all = append(all, Timeout{name, election.Millis(d), text})
+	}
+	add("renew", renew, "interval at which an owner renews its lease with the voters")
+	add("lease", lease, "how long an owner may hold a VIP after sending a renewal that a majority confirmed; a node "+
+		"that is unreachable from a majority for this long is declared lost")
+	add("grace", grace, "how long after the lease expires a frame may still leave the host")
+	add("note", election.AddDriftMargin(lease+grace),
+		"how long a voter blocks other nodes after confirming a lease: lease plus grace, "+
+			"plus 1 % for clock drift")
+	add("announce-guard", election.AnnounceDeadlineMargin, "no announcements are sent this close to the lease's expiry")
+	add("disk", protocol.DiskDelay(sync), "the most that the voters' disks add to a failover in which the leader is "+
+		"lost too")
+	add("campaign-step", election.CampaignTurn(sync),
+		"delay between the voters' election campaigns, in a fixed order, if "+
+			"the leader is lost too; longer on slow disks")
+	add("not-open", election.TakeoverTimeoutLeases*lease, "an owner that is not serving its group after this time is "+
+		"replaced; doubles with each consecutive failure")
+	add("probe", host.ProbeDuration,
+		"duration of the address conflict probe before a node serves a group for the first time")
+	add("restart-wait", election.WaitAfterRestart(lease+grace),
+		"how long a voter confirms no leases after starting; wait until it is ready "+
+			"before restarting the next node")
+	add("max-hold", maxHold, "maximum lease plus grace that the cluster configuration allows any node")
+	add("voter-spacing", election.VoterChangeInterval(maxHold),
+		"minimum time between changes of the voters; a node gains or loses its vote after this delay")
+	add("raft-heartbeat", raftnode.TimeoutForLease(lease),
+		"Raft heartbeat timeout: fallback election if a follower has no "+
+			"contact with a leader for one to two times this")
+	add("raft-election", max(raftnode.TimeoutForLease(lease), protocol.VoteWait(sync)),
+		"Raft election timeout: an election without a winner is retried "+
+			"after one to two times this; longer on slow disks")
+	return all
 }
 
 // safetyArgument explains in five sentences why a VIP never has two owners, using this cluster's
 // values. It summarizes docs/safety.md.
-func safetyArgument(voters int, lease, grace, recordLifetime, restartWait time.Duration) []string {
+func safetyArgument(voters int, lease, grace time.Duration) []string {
+	recordLifetime := election.AddDriftMargin(lease + grace)
+	restartWait := election.WaitAfterRestart(lease + grace)
 	exact := func(d time.Duration) string { return humanize.PreciseDuration(election.Millis(d)) }
 	return []string{
 		fmt.Sprintf("An owner holds a VIP only until a deadline that %d of the %s confirmed: %s after it sent its "+
@@ -189,13 +203,13 @@ var candidateLeases = map[bool][]time.Duration{
 
 // compareLeases evaluates the configured lease and the candidate leases, keeping the configured
 // ratio of renewal interval to lease.
-func compareLeases(lease, renew, grace time.Duration, nodes int) []Lease {
+func compareLeases(lease, renew, grace, sync time.Duration, nodes int) []Lease {
 	all := append([]time.Duration{lease}, candidateLeases[grace == election.GraceWithLifetimeFence]...)
 	slices.Sort(all)
 	var out []Lease
 	for _, l := range slices.Compact(all) {
 		interval := time.Duration(float64(l) * (float64(renew) / float64(lease)))
-		worst := config.WorstFailover(l, grace)
+		worst := config.WorstFailoverWithDisks(l, grace, sync)
 		c := Lease{
 			LeaseMS:         election.Millis(l),
 			Current:         l == lease,

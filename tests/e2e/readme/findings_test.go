@@ -18,7 +18,7 @@ var findingSubjects = map[string]string{
 	"check":             "health check",
 	"clock-rate":        "clock rates",
 	"daemon":            "daemon last exited",
-	"disk":              "completes a write",
+	"disk":              "completes a sync",
 	"duplicate-address": "duplicate IP address",
 	"fabric":            "provider's command-line tool",
 	"forged-mac":        "forged transmits",

@@ -60,7 +60,7 @@ func TestTry(t *testing.T) {
 	step("with a duplicate address", func(t *testing.T) {
 		runIP(t, c.Client.Host(), "addr", "add", sideVIP.String()+"/32", "dev", "eth0")
 		defer runIP(t, c.Client.Host(), "addr", "del", sideVIP.String()+"/32", "dev", "eth0")
-		r := runDrill(t, c.Nodes[0], 1, "--move", sideGroup, "--for", "7s")
+		r := runDrill(t, c.Nodes[0], 1, "--move", sideGroup, "--for", "9s")
 		if r.TwoOwnersMS == 0 || len(r.Failures) == 0 ||
 			!containsAll(r.Failures[0], "two hosts answered", sideVIP.String()) {
 			t.Errorf("the drill reports %+v, want a failure that names two owners of %s", r, sideVIP)

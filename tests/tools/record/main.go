@@ -81,7 +81,7 @@ func (r *recorder) recordAll(ctx context.Context) error {
 		{name: "status", node: other, commands: []string{"quorate status"}, width: 120, height: 16},
 		{name: "status-80", node: other, commands: []string{"quorate status"}, width: 80, height: 30},
 		{name: "explain", node: other, commands: []string{"quorate explain " + lab.Group}, width: 100, height: 16},
-		{name: "explain-timing", node: other, commands: []string{"quorate explain timing"}, width: 110, height: 60},
+		{name: "explain-timing", node: other, commands: []string{"quorate explain timing"}, width: 110, height: 70},
 		{
 			name: "move",
 			node: other,
