@@ -61,6 +61,7 @@ type ClusterOptions struct {
 	WithoutVRRP    bool          // omit the group's `vrrp`
 	PrivateMounts  bool          // run each daemon in its own mount namespace; see [Command]
 	Disks          bool          // put each data directory on its own [Disk]
+	SyncDelay      time.Duration // added to each fsync and fdatasync of the daemons; needs strace
 	MemoryCgroups  bool          // run each daemon in its own memory cgroup
 	Virtio         bool          // give the nodes NICs that behave like virtio instead of veth
 	SecondNetwork  bool          // also connect the nodes by eth1, and set `second_network`
@@ -176,6 +177,7 @@ func (c *Cluster) NewNode(name string, i int) (*Node, error) {
 		Host:          h,
 		Binary:        c.opt.Binary,
 		privateMounts: c.opt.PrivateMounts,
+		syncDelay:     c.opt.SyncDelay,
 		Nice:          c.opt.Nice,
 		Config:        filepath.Join(c.Lab.dir, name+".yaml"),
 		Socket:        filepath.Join(c.Lab.dir, name+".sock"),

@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
+	"time"
 )
 
 // A Node is one member of a Cluster.
@@ -26,6 +27,7 @@ type Node struct {
 	Disk   *Disk    // nil unless ClusterOptions.Disks is set
 
 	privateMounts bool
+	syncDelay     time.Duration // see ClusterOptions.SyncDelay
 	memory        *MemoryCgroup // nil unless ClusterOptions.MemoryCgroups is set
 	proc          *Process
 }
@@ -37,7 +39,7 @@ func (n *Node) Start() error {
 	}
 	p, err := n.Host.Start(Command{
 		Name:          "quorate",
-		Args:          []string{n.Binary, "run", "--config", n.Config},
+		Args:          withSyncDelay(n.syncDelay, n.Binary, "run", "--config", n.Config),
 		Env:           n.Env,
 		PrivateMounts: n.privateMounts,
 		Memory:        n.memory,
@@ -48,6 +50,21 @@ func (n *Node) Start() error {
 	}
 	n.proc = p
 	return nil
+}
+
+// withSyncDelay returns a command line that runs args and delays each of its syncs by d. With -D
+// the command keeps its process ID, and with --seccomp-bpf its other system calls are not slowed
+// down.
+func withSyncDelay(d time.Duration, args ...string) []string {
+	if d == 0 {
+		return args
+	}
+	const syncs = "fsync,fdatasync"
+	strace := []string{
+		"strace", "-D", "-f", "-qq", "--seccomp-bpf", "-o", os.DevNull, "-e", "trace=" + syncs,
+		"-e", fmt.Sprintf("inject=%s:delay_enter=%d", syncs, d.Microseconds()),
+	}
+	return append(strace, args...)
 }
 
 // Process returns the most recently started daemon process, or nil before the first Start.

@@ -156,16 +156,17 @@ type part struct {
 
 func (b *benchmark) parts() []part {
 	return []part{
-		{"one address, at the heartbeat of the default lease", 0.16, b.faultsAt(baseHeartbeat)},
-		{toleranceTitle, 0.23, b.tolerance},
-		{"one address, at a heartbeat of 50 ms", 0.3, b.faultsAt(fastHeartbeat)},
-		{cableTitle, 0.34, b.cable},
-		{"idle", 0.46, b.idle},
-		{"many addresses", 0.54, b.takeOvers},
-		{"a routed fabric", 0.61, b.fabric},
-		{packetsTitle, 0.64, b.packets},
-		{largeTitle, 0.74, b.large},
-		{connectionsTitle, 0.87, b.connections},
+		{"one address, at the heartbeat of the default lease", 0.15, b.faultsAt(baseHeartbeat)},
+		{toleranceTitle, 0.22, b.tolerance},
+		{"one address, at a heartbeat of 50 ms", 0.28, b.faultsAt(fastHeartbeat)},
+		{cableTitle, 0.32, b.cable},
+		{disksTitle, 0.38, b.disks},
+		{"idle", 0.49, b.idle},
+		{"many addresses", 0.56, b.takeOvers},
+		{"a routed fabric", 0.63, b.fabric},
+		{packetsTitle, 0.66, b.packets},
+		{largeTitle, 0.76, b.large},
+		{connectionsTitle, 0.88, b.connections},
 		{pausesTitle, 1, b.pauses},
 	}
 }

@@ -36,6 +36,7 @@ type report struct {
 	Pauses  []pauseTrial `json:"pauses,omitempty"`
 	Moves   []moveTrial  `json:"moves,omitempty"`
 	Cable   []Series     `json:"cable,omitempty"`
+	Disks   []Series     `json:"disks,omitempty"`
 	Packets []packetCost `json:"packets,omitempty"`
 	Large   largeResults `json:"large,omitzero"`
 }
@@ -106,7 +107,7 @@ func (r *report) splitBrainError() error {
 				formatValue(two, "ms")))
 		}
 	}
-	for _, s := range r.Large.Series {
+	for _, s := range slices.Concat(r.Disks, r.Large.Series) {
 		if two := s.twoOwners(); two > 0 {
 			errs = append(errs, fmt.Errorf("%s, %s: two owners for %s", s.Who, s.What, formatValue(two, "ms")))
 		}

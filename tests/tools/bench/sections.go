@@ -12,6 +12,8 @@ import (
 var (
 	//go:embed cable.tmpl
 	cableText string
+	//go:embed disks.tmpl
+	disksText string
 	//go:embed pauses.tmpl
 	pausesText string
 	//go:embed connections.tmpl
@@ -35,6 +37,7 @@ type section struct {
 
 var sections = []section{
 	{cableTitle, cableText, (*report).cableTable, (*report).cableRuns},
+	{disksTitle, disksText, (*report).diskTable, (*report).diskRuns},
 	{connectionsTitle, connectionsText, (*report).moveTable, (*report).moveRuns},
 	{pausesTitle, pausesText, (*report).pauseTable, (*report).pauseRuns},
 	{packetsTitle, packetsText, (*report).packetTable, (*report).packetRuns},

@@ -20,6 +20,10 @@ func TestWritePage_oneSection(t *testing.T) {
 			report{Cable: []Series{{Who: nameOwnerLeads, Values: []float64{987}}}},
 			"987 ms (987–987)",
 		},
+		disksTitle: {
+			report{Disks: []Series{{Who: "`lease: 3s`", Values: []float64{987}}}},
+			"| `lease: 3s` | 987 ms          | 987 ms  |",
+		},
 		pausesTitle: {
 			report{Pauses: []pauseTrial{{Who: pauseContenders[0].name, What: disturbances[0].name, DowntimeMS: 987}}},
 			"**no**; down for 987 ms",
