@@ -134,7 +134,7 @@ func (n *Networks) Observe(now election.Instant, id fsm.InstanceID, p *Peer, a A
 			net.downContactAt = max(net.downContactAt, p.contactAt[path])
 		}
 		net.recovered = net.recovered || a.Recovered[path]
-		if now >= n.deafUntil[id] {
+		if !n.isDeaf(now, id, p) {
 			n.recordContact(net, id, p.contactAt[path])
 		}
 		hasNewLead := n.recordSample(net, id, p.majority[path])
@@ -167,6 +167,15 @@ func (n *Networks) OnRenewal(now election.Instant, r election.Renewal, hasTwoPat
 			n.recordContact(&n.networks[First], r.From, now.Add(-max(age, 0)))
 		}
 	}
+}
+
+// isDeaf reports whether a peer receives from this node on neither path. A renewal from around a
+// pause of either node says so too, and the next one can be a long way off. A report that echoes a
+// recent datagram therefore overrides it. Otherwise the peer would get ahead on a network that
+// works.
+func (n *Networks) isDeaf(now election.Instant, id fsm.InstanceID, p *Peer) bool {
+	hasRecentEcho := p.echoedAt != 0 && now.Sub(p.echoedAt) < tickObservationTTL
+	return now < n.deafUntil[id] && !hasRecentEcho
 }
 
 // endDeafness records that a peer receives from this node. If it did not before, it had no datagrams to

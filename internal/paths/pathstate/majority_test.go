@@ -32,9 +32,11 @@ type meshNode struct {
 	peers     map[int]*Peer // only those with two paths
 	networks  *Networks
 	renewedAt map[int]time.Duration
+	isPaused  bool          // the node does not run, and its datagrams are dropped
 	isMute    bool          // the node sends path reports, but no renewals
 	reach     Reach         // the latest news about the first network
 	news      int           // how often there was news
+	wasBehind bool          // a peer has been ahead on either network
 	cutOffAt  time.Duration // when the node was first found cut off; zero if never
 }
 
@@ -80,6 +82,9 @@ func (m *mesh) run(d time.Duration) {
 }
 
 func (m *mesh) stepNode(n *meshNode) {
+	if n.isPaused {
+		return
+	}
 	now := m.clock(n)
 	isTick := (m.now+n.phase)%TickInterval == 0
 	if isTick {
@@ -120,7 +125,7 @@ func (m *mesh) sendRenewal(from, to *meshNode) {
 func (m *mesh) send(from, to *meshNode, arrive func(Path)) {
 	for _, path := range []Path{Second, First} {
 		exists := path == First || from.peers[to.index] != nil
-		if exists && (path != m.faulty || !m.drops(from.index, to.index)) {
+		if exists && !to.isPaused && (path != m.faulty || !m.drops(from.index, to.index)) {
 			m.inFlight = append(m.inFlight, func() { arrive(path) })
 		}
 	}
@@ -139,6 +144,7 @@ func (m *mesh) record(n *meshNode, news *[2]Reach) {
 	}
 	n.news++
 	n.reach = news[First]
+	n.wasBehind = n.wasBehind || len(news[First].Ahead)+len(news[Second].Ahead) > 0
 	if n.cutOffAt == 0 && (n.reach.CutOff || news[Second].CutOff) {
 		n.cutOffAt = m.now
 	}
@@ -314,4 +320,26 @@ func TestNodeWithoutRenewalsIsNotCutOff(t *testing.T) {
 		m.run(5 * time.Second)
 		m.wantNoneCutOff(t, nil)
 	})
+}
+
+// While one host of a pair is paused, neither has a majority on the second network, which the
+// witness lacks. Both must regain it together, however seldom they renew.
+func TestPausePutsNobodyAhead(t *testing.T) {
+	for _, renew := range []time.Duration{TickInterval, 750 * time.Millisecond, 2500 * time.Millisecond} {
+		for _, pause := range []time.Duration{time.Second, 4 * time.Second, 10 * time.Second} {
+			for seed := range uint64(10) {
+				m := newMesh(rand.New(rand.NewPCG(seed, 1)), 3, 3, 1, renew)
+				m.nodes[0].isPaused = true
+				m.run(pause)
+				m.nodes[0].isPaused = false
+				m.run(5 * time.Second)
+				for _, n := range m.nodes[:2] {
+					if n.wasBehind {
+						t.Errorf("renew %v, seed %d: after node 0 paused for %v, node %d was behind, want never",
+							renew, seed, pause, n.index)
+					}
+				}
+			}
+		}
+	}
 }

@@ -100,6 +100,7 @@ type Peer struct {
 	receivedAt [2]election.Instant // when a datagram last arrived in time
 	contactAt  [2]election.Instant // when datagrams last passed in both directions
 	majority   [2]majoritySample   // from the peer's last report
+	echoedAt   election.Instant    // when this node sent the datagram that the last report echoes
 	// unheardUntil is when the peer's report expires that it has never received on a path. After a
 	// restart, the peer does not report the second path as failed until it has worked once.
 	unheardUntil [2]election.Instant
@@ -185,6 +186,7 @@ func (p *Peer) recordReport(now election.Instant, r Report) {
 	sentAfter := min(r.Echo.At, now) // the echo dates the report by this node's clock
 	expiresAt := sentAfter.Add(reportTTL)
 	p.lastReport = r.Stamp
+	p.echoedAt = sentAfter
 	for _, path := range Both {
 		p.outboundDownUntil[path] = 0
 		if r.Failed[path] {
