@@ -93,8 +93,8 @@ func (m *lossMeter) addPeer(at election.Instant, f lossFrame) {
 	}
 }
 
-// ignoreGaps records that this host may have discarded frames, because its socket was full or
-// closed. A gap before the next frame of each peer then does not count.
+// ignoreGaps records that this host may have discarded frames, because it was paused, or its socket
+// was full or closed. A gap before the next frame of each peer then does not count.
 func (m *lossMeter) ignoreGaps() {
 	for _, p := range m.peers {
 		p.ignoreGap = true

@@ -36,6 +36,7 @@ type Port struct {
 	state        hello.State              // as last reported
 	lostAt       election.Instant         // when the state last became hello.Lost; zero once that loss is counted
 	lastFrames   map[portID]numberedFrame // of the peers' ports; unlike the loss meter, it outlasts any silence
+	pausedHellos int32                    // how many hellos of each peer have fallen into this node's pauses
 	returns      returnTracker
 
 	loss        lossMeter
@@ -49,8 +50,9 @@ type Port struct {
 
 // A numberedFrame records the sequence number and the arrival of a peer's frame.
 type numberedFrame struct {
-	seq uint32
-	at  election.Instant
+	seq          uint32
+	at           election.Instant
+	pausedHellos int32 // Port.pausedHellos at that time
 }
 
 // Actions lists what the caller of Node.Step must do for one port, in this order.
@@ -182,20 +184,26 @@ func (p *Port) Receive(at election.Instant, frame hello.Hello) {
 
 // checkMissedHellos counts a silence as a loss of the LAN if a peer's sequence numbers show that the
 // peer kept sending. With a single network this is the only evidence of a flapping port: the node
-// loses its peers together with the LAN, and so does not probe.
+// loses its peers together with the LAN, and so does not probe. Conversely, a silence is no loss if
+// the numbers show that the peer was paused.
 func (p *Port) checkMissedHellos(at election.Instant, f lossFrame) {
 	if f.node == p.loss.node || !slices.Contains(p.loss.nodes, f.node) {
 		return
 	}
 	last, known := p.lastFrames[f.port]
 	missed := int32(f.seq-last.seq) - 1
+	missedWhileRunning := missed - (p.pausedHellos - last.pausedHellos)
 	// A neighbour's reply can end the loss before the first frame arrives.
-	if known && missed >= minMissedHellos && p.lostAt > last.at {
+	wasLost := known && p.lostAt > last.at
+	switch {
+	case wasLost && missedWhileRunning >= minMissedHellos:
 		p.lostAt = 0
 		p.monitor.CountLoss(at)
+	case wasLost && missed == 0 && at.Sub(last.at) >= hello.LostAfter:
+		p.monitor.WithdrawLoss(last.at)
 	}
 	if known || len(p.lastFrames) < maxMeteredPorts {
-		p.lastFrames[f.port] = numberedFrame{f.seq, at}
+		p.lastFrames[f.port] = numberedFrame{f.seq, at, p.pausedHellos}
 	}
 }
 
@@ -308,6 +316,9 @@ func (p *Port) stepMonitor(now election.Instant, do *Actions) {
 	p.testingLoss = testing && p.open
 	result := p.monitor.Step(now)
 	p.monitorDueAt = result.Next
+	if result.Pause > 0 {
+		p.recordPause(result.Pause)
+	}
 	do.Ping = do.Ping || result.Ask
 	if result.Say != nil {
 		do.Frame = result.Say
@@ -324,8 +335,17 @@ func (p *Port) stepMonitor(now election.Instant, do *Actions) {
 			Gen:         p.config.Gen,
 			Status:      *result.News,
 			ReachableAt: p.ReachableAt(now),
+			Resuming:    p.monitor.IsResuming(),
 		})
 	}
+}
+
+// recordPause excuses the frames that were sent during a pause: a hypervisor may drop those for a
+// virtual machine that does not run. late is hello.Actions.Pause. The pause may have begun up to
+// one hello.Interval earlier.
+func (p *Port) recordPause(late time.Duration) {
+	p.pausedHellos += int32(late/hello.Interval) + 1
+	p.loss.ignoreGaps()
 }
 
 // stepLoss runs the loss meter between two hellos.

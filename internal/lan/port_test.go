@@ -114,6 +114,10 @@ func TestHoldDownAfterSilence(t *testing.T) {
 		peer.wakeAt = peer.lab.now.Add(silence)
 		peer.lab.run(silence)
 	}
+	peerRestarts := func(n, peer *labNode) {
+		peerIsDown(n, peer)
+		peer.restart()
+	}
 	isolated := func(n, _ *labNode) { n.isolate(silence) }
 	for _, tt := range []struct {
 		name     string
@@ -122,11 +126,9 @@ func TestHoldDownAfterSilence(t *testing.T) {
 		want     hello.State
 	}{
 		{"the peer was paused", false, peerIsDown, hello.Reachable},
-		{"the peer restarted", false, func(n, peer *labNode) {
-			peerIsDown(n, peer)
-			peer.restart()
-		}, hello.Reachable},
-		{"probes got no reply", true, peerIsDown, hello.HoldDown},
+		{"the peer restarted", false, peerRestarts, hello.Reachable},
+		{"probes got no reply while the peer was paused", true, peerIsDown, hello.Reachable},
+		{"probes got no reply", true, peerRestarts, hello.HoldDown},
 		{"cut off from the LAN", true, isolated, hello.HoldDown},
 		{"cut off from the LAN and the cluster", false, isolated, hello.HoldDown},
 	} {

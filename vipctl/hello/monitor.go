@@ -44,8 +44,10 @@ const (
 	ReplyTimeout     = 200 * time.Millisecond
 	unconfirmedAfter = 2300 * time.Millisecond
 	// LostAfter is how long a port goes without proof of two-way traffic before the LAN is
-	// considered lost.
+	// considered lost. Only the time in which the process ran counts.
 	LostAfter = 4 * time.Second
+	// maxHelloDelay is how late a hello can be before the peers cease to list its sender.
+	maxHelloDelay = peerListTTL - Interval
 )
 
 // Flap damping. A port that recovers after being lost is not trusted for a hold-down time. That
@@ -97,14 +99,19 @@ type LANMonitor struct {
 	lostAt      election.Instant // time of the last RecordLoss; zero if none since the call to Begin
 	// Since when Asks has been set at every Step; zero if it was not set at the last one.
 	askingSince election.Instant
+	// The start of the LostAfter timeout, as postponed by discountLateness.
+	postponedTo election.Instant
+	resumedAt   election.Instant // time of the last Step that reported a Pause
+	nextStep    election.Instant // Actions.Next of the last Step
 	nextHello   election.Instant
 	nextProbe   election.Instant
 	// Hellos were exchanged with a peer in both directions since the last call to Begin.
 	paired     bool
 	lastStatus Status
 
-	recovering    bool // the LAN was lost and has not been reached again yet
-	lossCount     int  // number of recent losses
+	recovering    bool             // the LAN was lost and has not been reached again yet
+	lossCount     int              // number of recent losses
+	countedAt     election.Instant // when the last of them was counted
 	recoveredAt   election.Instant
 	holdDownUntil election.Instant
 }
@@ -129,12 +136,16 @@ type Actions struct {
 	Ask  bool             // probe other hosts, and call RecordReply if one replies
 	News *Status          // new status, or nil if unchanged
 	Next election.Instant // when to call Step again
+	// Pause is how late the hello is, if the process was paused for so long that the peers have
+	// ceased to list this node. Otherwise it is zero.
+	Pause time.Duration
 }
 
 // Begin starts or restarts tracking whether the interface reaches its LAN. Call it whenever the
 // interface gets carrier. The flap damping state is kept.
 func (lm *LANMonitor) Begin(now election.Instant) {
 	lm.carrierSince = now
+	lm.nextStep = now
 	lm.nextHello = now
 	lm.nextProbe = now.Add(probeAfter)
 	lm.reports = map[ShortID]peerReport{}
@@ -210,6 +221,11 @@ func (lm *LANMonitor) hasReceivedSince(at election.Instant) bool {
 // Step advances the state machine to now and returns the actions to perform. Every hello received
 // so far must have been passed to Receive first.
 func (lm *LANMonitor) Step(now election.Instant) (actions Actions) {
+	lm.discountLateness(now)
+	if late := now.Sub(lm.nextHello); late > maxHelloDelay {
+		actions.Pause = late
+		lm.resumedAt = now
+	}
 	if !lm.Asks {
 		lm.askingSince = 0
 	} else if lm.askingSince == 0 {
@@ -236,7 +252,7 @@ func (lm *LANMonitor) Step(now election.Instant) (actions Actions) {
 		timeouts := []election.Instant{
 			last.Add(probeAfter),
 			last.Add(unconfirmedAfter),
-			max(last, lm.peersSince).Add(LostAfter),
+			lm.silentSince().Add(LostAfter),
 		}
 		for _, due := range timeouts {
 			if due > now {
@@ -244,8 +260,35 @@ func (lm *LANMonitor) Step(now election.Instant) (actions Actions) {
 			}
 		}
 	}
+	lm.nextStep = actions.Next
 	return actions
 }
+
+// discountLateness stops the timeouts that lead to a loss for as long as this Step is late. A
+// process that does not run sends no hellos and no probes, so it cannot expect replies. The
+// timeouts are not restarted, or a process that is paused again and again would never notice a
+// fault.
+//
+// Proof of two-way traffic does expire during a pause, because the LAN may have failed meanwhile.
+func (lm *LANMonitor) discountLateness(now election.Instant) {
+	late := now.Sub(lm.nextStep)
+	if late <= 0 {
+		return
+	}
+	lm.postponedTo = min(lm.silentSince().Add(late), now)
+	if lm.askingSince != 0 {
+		lm.askingSince = min(lm.askingSince.Add(late), now)
+	}
+}
+
+// silentSince returns the start of the LostAfter timeout.
+func (lm *LANMonitor) silentSince() election.Instant {
+	return max(lm.carrierSince, lm.confirmedAt, lm.peersSince, lm.postponedTo)
+}
+
+// IsResuming reports whether the process was paused (see Actions.Pause) since the last proof of
+// two-way traffic. The state Unconfirmed is then expected, as it is after Begin.
+func (lm *LANMonitor) IsResuming() bool { return lm.resumedAt > lm.confirmedAt }
 
 // updateState returns the state of the port at now and updates the flap damping state.
 func (lm *LANMonitor) updateState(now election.Instant) State {
@@ -261,7 +304,7 @@ func (lm *LANMonitor) updateState(now election.Instant) State {
 			return HoldDown
 		}
 		return Reachable
-	case !cutOff && now.Sub(max(lm.carrierSince, lm.confirmedAt, lm.peersSince)) < LostAfter:
+	case !cutOff && now.Sub(lm.silentSince()) < LostAfter:
 		return Unconfirmed
 	case cutOff || lm.Asks && now.Sub(lm.askingSince) >= LostAfter:
 		lm.CountLoss(now)
@@ -281,6 +324,16 @@ func (lm *LANMonitor) CountLoss(now election.Instant) {
 		lm.lossCount = 0
 	}
 	lm.lossCount++
+	lm.countedAt = now
+}
+
+// WithdrawLoss undoes CountLoss for the current loss of the LAN, if it was counted after since.
+// Call it if a peer turns out to have sent nothing from then on. A verdict of RecordLoss is kept.
+func (lm *LANMonitor) WithdrawLoss(since election.Instant) {
+	if lm.recovering && lm.countedAt > since && lm.lostAt < since {
+		lm.recovering = false
+		lm.lossCount--
+	}
 }
 
 // buildHello returns this node's hello, which lists the nodes that it has recently received from.

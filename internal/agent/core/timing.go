@@ -44,6 +44,9 @@ func (s *NodeState) SlowestSync() time.Duration { return s.Detector.SlowestSync(
 //	1/4 renewal interval  OverloadTickGap      the leader brings up fewer groups at once
 //	1/4 lease             ReportedPauseLag     the event history blames a pause for a lapse
 //	2 renewal intervals   (package election)   no node is declared lost; see FailureDetector.Tick
+//
+// The timeouts of package lanreach need no threshold: they stand still for as long as a tick is
+// late.
 
 // UnreadDatagramsLag returns the lateness of a tick from which datagrams of peers may still be
 // unread, so that their silence proves nothing.

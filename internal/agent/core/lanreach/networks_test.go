@@ -232,3 +232,13 @@ func TestAnnouncesWhenPathReturns(t *testing.T) {
 		t.Errorf("announcements after the last flap = %d, want 1", got)
 	}
 }
+
+// The 35 s in which hellos must pass do not include a pause.
+func TestPauseDoesNotCountAsMissingHellos(t *testing.T) {
+	c := newTwoNetworkCluster(t, fileCheck, false)
+	c.Freeze(time.Minute)
+	c.Run(time.Second)
+	if got := c.Core.Status(c.Now).NoHellos; got != nil {
+		t.Errorf("after a pause of a minute, NoHellos = %q, want none", got)
+	}
+}

@@ -18,10 +18,12 @@ import (
 type proof struct {
 	reachedSince election.Instant // zero while the LAN is not reached
 	everReached  bool
-	interrupted  bool // the LAN has been missed for another reason than the wait for the first hellos
+	// interrupted is true if the LAN was missed for another reason than the wait for the first
+	// hellos after a start or a pause. It ends once the LAN has been reached for hello.LostAfter.
+	interrupted bool
 	// missing is true while the LAN is not reached, although another node, reachable or not, has
 	// reported it. recent is true for hello.LostAfter after the LAN has been reached, unless that was an
-	// ordinary start, after which the groups must keep their routine reports.
+	// ordinary start or a pause, after which the groups must keep their routine reports.
 	missing, recent bool
 	// uninformed is true after a start, until the first hellos arrive or are overdue. On a LAN that is not
 	// one of two networks, it ends with the first report of another host, because no majority can be lost there.
@@ -36,9 +38,11 @@ func (m *Monitor) updateProof(p *port, state hello.State) (changed bool) {
 	switch {
 	case !reached:
 		f.reachedSince = 0
-		f.interrupted = f.interrupted || f.everReached || state == hello.Lost
+		f.interrupted = f.interrupted || f.everReached && !p.resuming || state == hello.Lost
 	case f.reachedSince == 0:
 		f.reachedSince = m.shared.Now
+	case f.everReached && m.shared.Since(f.reachedSince) >= hello.LostAfter:
+		f.interrupted = false
 	}
 	// A majority stands in for the hellos only while a path is down, as it briefly is after a start.
 	f.everReached = f.everReached || core.IsLANReached(p.result.State)
@@ -60,9 +64,19 @@ func (m *Monitor) updateProof(p *port, state hello.State) (changed bool) {
 // hasHiddenPeer reports whether a node that has reported the port's LAN now reaches only other nodes.
 // This node may have to replace it, and needs the replies of its neighbours as proof.
 func (m *Monitor) hasHiddenPeer(p *port) bool {
+	return m.shared.AnyOtherNode(func(n fsm.Node) bool { return m.isHidden(n.ID, p) })
+}
+
+// hasRunningHiddenPeer is like hasHiddenPeer, but waits until the outcome is settled. A peer that
+// is paused or dead also looks hidden until the reports of the other voters have caught up.
+func (m *Monitor) hasRunningHiddenPeer(p *port) bool {
 	return m.shared.AnyOtherNode(func(n fsm.Node) bool {
-		return slices.Contains(m.shared.Peer(n.ID).SharedLANs, p.LAN) && m.shared.IsReachedIndirectly(m.shared.Now, n.ID)
+		return m.isHidden(n.ID, p) && !m.shared.HadDatagramWithin(n.ID, m.shared.LongSilence(n.ID))
 	})
+}
+
+func (m *Monitor) isHidden(id fsm.InstanceID, p *port) bool {
+	return slices.Contains(m.shared.Peer(id).SharedLANs, p.LAN) && m.shared.IsReachedIndirectly(m.shared.Now, id)
 }
 
 // isUnproven reports whether a port is no reason to prefer this node to another that owns a group. A
