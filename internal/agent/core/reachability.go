@@ -66,8 +66,11 @@ func (s *NodeState) exchangesRenewals(id fsm.InstanceID) bool {
 
 // ReachesMajority reports whether, as far as this node knows, a majority of the voters receives
 // from a node, and that node does not report being isolated. The node may be this one.
+//
+// It is false for the zero ID, which stands for no owner or no leader. The failure detector alone
+// would say otherwise, because a voter can report that it receives from all nodes but those listed.
 func (s *NodeState) ReachesMajority(now election.Instant, id fsm.InstanceID) bool {
-	return s.Detector.ReachableByMajority(now, id, s.VoterLog.Last)
+	return !id.IsZero() && s.Detector.ReachableByMajority(now, id, s.VoterLog.Last)
 }
 
 // IsReachedIndirectly reports whether this node does not receive from another node, although a
