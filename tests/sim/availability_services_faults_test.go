@@ -52,6 +52,7 @@ func (o *serviceOracle) works(g *watchedService, h *host) bool {
 // runHook decides how a hook ends, and applies its effect to the service.
 func (o *serviceOracle) runHook(h *host, run core.RunHook) hookBehavior {
 	g := o.group(run.Group)
+	o.trackRetry(g)
 	b := hookBehavior{took: o.randomDuration(minServiceHookTime, maxServiceHookTime)}
 	if run.Hook.IsStart() {
 		b.result = o.startService(g, h, b.took)
@@ -109,6 +110,7 @@ func (o *serviceOracle) crashService(g *watchedService) {
 	}
 	o.begin("service %s crashes on n%d after %v", g.Name, h.i+1, g.workedFor)
 	g.processes[h.i].stop()
+	g.hasCrashed = true
 	g.crashedWhenStable = wasStable
 }
 

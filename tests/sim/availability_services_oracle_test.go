@@ -14,7 +14,7 @@ import (
 )
 
 // A serviceOracle judges a cluster by the true state of its services, while the faults continue. It
-// checks properties 5 to 7 of docs/maintainers/availability.md. It needs no checkedCluster, whose
+// checks properties 5 to 8 of docs/maintainers/availability.md. It needs no checkedCluster, whose
 // lockstep is too expensive for the minutes that a backoff takes.
 type serviceOracle struct {
 	*World
@@ -30,6 +30,12 @@ type serviceOracle struct {
 	splitFor time.Duration
 	// isOverdue means that a bound was exceeded at the last step.
 	isOverdue bool
+
+	progress raftProgress // at the last step
+	// When disturb was last called, and when a service was last retried.
+	disturbedAt, retriedAt time.Duration
+	// The first and the last election or log entry since the cluster has settled.
+	firstActivityAt, lastActivityAt time.Duration
 }
 
 // A watchedService is a group, the true state of its service, and what the oracle has observed.
@@ -52,6 +58,7 @@ type watchedService struct {
 	// value when the current state began.
 	escalation, escalationAtBegin time.Duration
 
+	hasCrashed          bool
 	crashedWhenStable   bool  // the current state began with the crash of a stable service
 	stoppedWithoutCause *host // has stopped the service, and must not be the next to serve the group
 }
@@ -118,8 +125,13 @@ const (
 // most twice as long as that.
 func (o *serviceOracle) retryLimit(failingFor time.Duration) time.Duration {
 	delay := min(max(maxStartRetryDelay, 2*failingFor), maxRetryDelay)
-	attempt := o.startTime() + serviceHookTimeout + max(ownerStartPeriod, maxCrashLoopUptime) + ownerCheckDetection
-	return o.failoverTime() + ownerCheckDetection + delay + time.Duration(len(o.members()))*attempt
+	return o.failoverTime() + ownerCheckDetection + delay + time.Duration(len(o.members()))*o.attemptTime()
+}
+
+// attemptTime returns the longest time from a move until the nodes know that the service has failed
+// there.
+func (o *serviceOracle) attemptTime() time.Duration {
+	return o.startTime() + serviceHookTimeout + max(ownerStartPeriod, maxCrashLoopUptime) + ownerCheckDetection
 }
 
 // downtimeLimit returns the longest avoidable downtime of a service in the current state.
@@ -156,6 +168,7 @@ func (o *serviceOracle) begin(format string, args ...any) {
 
 // disturb records that a daemon, the leader or the quorum has come or gone.
 func (o *serviceOracle) disturb() {
+	o.disturbedAt = o.now
 	o.quietAt = o.now + o.failoverTime()
 	for _, g := range o.groups {
 		g.stoppedWithoutCause = nil
@@ -193,6 +206,11 @@ func (o *serviceOracle) step() bool {
 		o.checkRestartInPlace(g)
 		isServed := o.checkService(g)
 		isGood = isGood && isServed
+	}
+	o.checkIdle()
+	if o.isRestless() {
+		o.isOverdue = true
+		isGood = false
 	}
 	isTogether := o.checkTogether()
 	return isGood && isTogether
@@ -302,6 +320,7 @@ func (o *serviceOracle) trackMoves(g *watchedService) {
 		}
 	}
 	g.epoch = epoch
+	o.trackRetry(g)
 }
 
 // checkRestartInPlace checks half of property 7: only a failed service is restarted in place.

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 
@@ -164,7 +165,8 @@ func (s serviceSetup) env() Env {
 	return env
 }
 
-// play runs a random sequence of states, and then repairs everything.
+// play runs a random sequence of states, and then repairs everything. Some runs go on until the
+// cluster has settled, either healthy or with a health check that fails everywhere.
 func (o *serviceOracle) play() {
 	if o.rand.IntN(4) == 0 { // the service fails at the cold start
 		o.breakService()
@@ -179,6 +181,15 @@ func (o *serviceOracle) play() {
 	if !o.hasFailed() {
 		o.repairAll()
 		o.judge()
+	}
+	isReleased := func(g *watchedService) bool {
+		return g.WhenAllFail == fsm.AllFailRelease && slices.Contains(g.Checks, serviceCheck)
+	}
+	if slices.ContainsFunc(o.groups, isReleased) || o.rand.IntN(8) == 0 {
+		o.failEverywhere()
+		o.pass(o.settleTime() + watchTime)
+	} else if o.rand.IntN(8) == 0 {
+		o.pass(o.settleTime() + watchTime)
 	}
 }
 

@@ -43,10 +43,11 @@ type availabilitySetup struct {
 	// spread puts the last group on the host after the owner of the others.
 	spread bool
 	// priority, if not nil, selects placement by priority.
-	priority map[string]uint8
-	preempt  bool
-	networks NetworkLayout
-	lans     [numLinks]lanSetup
+	priority    map[string]uint8
+	preempt     bool
+	whenAllFail fsm.AllFailPolicy
+	networks    NetworkLayout
+	lans        [numLinks]lanSetup
 	// rules, if not nil, changes the groups. Only the forecast oracle can judge the result.
 	rules func([]fsm.Group)
 }
@@ -92,6 +93,7 @@ func (s availabilitySetup) env() Env {
 		g.Interface = setup.link
 		g.Checks = []string{serviceCheck}
 		g.VRRP = fsm.VRRP{}
+		g.WhenAllFail = s.whenAllFail
 		if s.priority != nil {
 			g.Placement = fsm.PlacementPriority
 			g.Priority = s.priority

@@ -22,13 +22,16 @@ type fault struct {
 	// mayLookDead means that other nodes may be unable to tell the fault from a host that is off. Their
 	// advice must include the repair nevertheless.
 	mayLookDead bool
+	// keepsContact means that all running nodes still reach each other, so the cluster must become
+	// idle.
+	keepsContact bool
 }
 
 var faults = []fault{
 	{name: "host-off", inject: (*host).powerOff, repair: (*host).powerOn,
-		cause: "host does not respond", fix: "powered on"},
+		cause: "host does not respond", fix: "powered on", keepsContact: true},
 	{name: "daemon-stopped", inject: (*host).stop, repair: (*host).start,
-		cause: "not running|is the daemon running", fix: "start"},
+		cause: "not running|is the daemon running", fix: "start", keepsContact: true},
 	{name: "cable-pulled", inject: func(h *host) { h.must(h.Unplug()) }, repair: func(h *host) { h.must(h.Replug()) },
 		cause: "eth0 .*no carrier", fix: "cable", mayLookDead: true},
 	{name: "wrong-vlan", inject: func(h *host) { h.must(h.Isolate()) }, repair: func(h *host) { h.must(h.ClearLoss()) },
@@ -42,15 +45,15 @@ var faults = []fault{
 	{name: "firewall-both", inject: closePort("{ tcp, udp }"), repair: openPort,
 		cause: "UDP .*blocked|not over UDP", fix: "allows? TCP and UDP on port 7950"},
 	{name: "service-dead", nodesOnly: true, inject: (*host).stopService, repair: (*host).startService,
-		cause: "proxy.*connection refused", fix: "repair the service"},
+		cause: "proxy.*connection refused", fix: "repair the service", keepsContact: true},
 	{name: "notify-not-executable", nodesOnly: true, inject: chmodHook(0o644), repair: chmodHook(0o755),
-		cause: "bin/start.* not executable", fix: "chmod"},
+		cause: "bin/start.* not executable", fix: "chmod", keepsContact: true},
 	{name: "start-hook-not-executable", nodesOnly: true, prepare: func(h *host) { h.site.startHook = "before_active" },
 		inject: chmodHook(0o644), repair: chmodHook(0o755),
-		cause: "bin/start.* not executable", fix: "chmod"},
+		cause: "bin/start.* not executable", fix: "chmod", keepsContact: true},
 	{name: "disk-full", prepare: (*host).addDisk,
 		inject: func(h *host) { h.must(h.disk.Fill()) }, repair: func(h *host) { h.must(h.disk.Unfill()) },
-		cause: "no space left|disk is nearly full", fix: "free (up )?space"},
+		cause: "no space left|disk is nearly full", fix: "free (up )?space", keepsContact: true},
 	{name: "wrong-key", nodesOnly: true,
 		inject: func(h *host) { h.restartWithKey(h.site.newKey()) }, repair: func(h *host) { h.restartWithKey(h.site.key) },
 		cause: "different cluster key", fix: "copy the key_file"},

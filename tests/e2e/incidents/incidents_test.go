@@ -71,7 +71,11 @@ func (in incident) run(t *testing.T) {
 	}
 	s.await("every node names the fault", func() string { return in.fault.misdiagnosis(culprit) })
 	s.wantTranscript(filepath.Join("testdata", in.name()+".txt"))
+	log := culprit.peer().watchLog()
 	s.await("doctor agrees with the forecast", culprit.peer().doctorContradiction)
+	if in.fault.keepsContact {
+		log.awaitIdle(idleTime)
+	}
 	in.fault.repair(culprit)
 	s.awaitOK()
 }
@@ -147,6 +151,29 @@ func (h *host) doctorContradiction() string {
 			h.Name, wouldBreak, result, problems)
 	}
 	return ""
+}
+
+// TestServiceDeadEverywhere checks that a cluster whose group has no owner becomes idle, so that no
+// elections push the incident out of the history.
+func TestServiceDeadEverywhere(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	for _, sh := range shapes {
+		t.Run(sh.name, func(t *testing.T) {
+			t.Parallel()
+			s := newSite(t, sh)
+			s.form()
+			for _, h := range s.hosts {
+				h.stopService()
+			}
+			s.await("the group has no owner", func() string { return s.hosts[0].status().VIPs[0].Owner })
+			s.hosts[0].watchLog().awaitIdle(idleTime)
+			for _, h := range s.hosts {
+				h.startService()
+			}
+			s.awaitOK()
+		})
+	}
 }
 
 // TestIndependentFaults checks that one fault does not hide another, even on the same host.

@@ -7,12 +7,16 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/protocol"
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 const (
 	patience     = 2 * time.Minute // a healthy witness is asked for its state once a minute
 	pollInterval = 2 * time.Second
+	// idleTime is how long the log of a settled cluster must stand still. A rotating leadership
+	// takes a step within that time.
+	idleTime = protocol.UnreachedTimeout + 2*time.Second
 )
 
 // A report is the output of `quorate status --json`.
@@ -72,12 +76,37 @@ func (s *site) awaitOK() {
 // second later, and a node that a fault kept from that entry would also be shown as catching up.
 func (s *site) awaitIdleLog() {
 	s.t.Helper()
-	var last []uint64
-	s.await("the Raft log is idle", func() string {
-		previous := last
-		last = slicesx.Map(s.hosts[0].status().Members, func(m nodestatus.MemberStatus) uint64 { return m.Applied })
-		if !slices.Equal(previous, last) {
-			return fmt.Sprintf("the applied indexes have changed from %v to %v", previous, last)
+	s.hosts[0].watchLog().awaitIdle(pollInterval)
+}
+
+// A logWatch follows the indexes that the nodes have applied, as one host sees them. Every new
+// leader writes an entry, so an idle log also shows that the leader has stayed.
+type logWatch struct {
+	host    *host
+	applied []uint64
+	since   time.Time // when applied was first seen
+}
+
+func (h *host) watchLog() *logWatch {
+	return &logWatch{host: h, applied: h.appliedIndexes(), since: time.Now()}
+}
+
+func (h *host) appliedIndexes() []uint64 {
+	return slicesx.Map(h.status().Members, func(m nodestatus.MemberStatus) uint64 { return m.Applied })
+}
+
+// awaitIdle waits until no node has applied an entry for d, which may include the time since
+// watchLog. An election that a busy machine causes only prolongs the wait.
+func (w *logWatch) awaitIdle(d time.Duration) {
+	s := w.host.site
+	s.t.Helper()
+	s.await(fmt.Sprint("the Raft log is idle for ", d), func() string {
+		time.Sleep(time.Until(w.since.Add(d)))
+		previous := w.applied
+		*w = *w.host.watchLog()
+		if !slices.Equal(previous, w.applied) {
+			events, _ := w.host.run("events") // only for the message
+			return fmt.Sprintf("the applied indexes have changed from %v to %v:\n%s", previous, w.applied, events)
 		}
 		return ""
 	})

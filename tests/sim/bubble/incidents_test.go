@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/internal/finding"
@@ -86,8 +87,80 @@ func TestLastingFaultKeepsItsFinding(t *testing.T) {
 						h.wantVerdict(finding.OK)
 					}
 				}
+				c.wantIdle(20 * time.Second)
 			})
 		})
+	}
+}
+
+// TestSettledClusterIsIdle checks that a cluster holds no elections and writes no log entries
+// during a lasting fault that leaves the running nodes in contact.
+func TestSettledClusterIsIdle(t *testing.T) {
+	tier.Long(t)
+	leaderOff := func(c *testCluster) { c.leader().proc.kill(true) }
+	thirdVoterOff := func(c *testCluster) {
+		if c.witness != nil {
+			c.witness.kill()
+		} else {
+			c.hosts[2].proc.kill(true)
+		}
+	}
+	serviceDead := (*testCluster).failServiceEverywhere
+	for name, faults := range map[string][]func(*testCluster){
+		"service dead":                     {serviceDead},
+		"service dead and leader off":      {serviceDead, leaderOff},
+		"service dead and third voter off": {serviceDead, thirdVoterOff},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withHealthyCluster(t, func(c *testCluster) {
+				for _, inject := range faults {
+					inject(c)
+				}
+				c.run(30 * time.Second)
+				c.wantIdle(90 * time.Second)
+			})
+		})
+	}
+}
+
+// failServiceEverywhere gives all groups a health check and when_all_fail: release, fails that
+// check on every host, and waits until no group has an owner.
+func (c *testCluster) failServiceEverywhere() {
+	raft := c.leader().proc.member.Raft()
+	doc := raft.State().Document
+	doc.Checks = []fsm.Check{
+		{Name: "proxy", TCP: "127.0.0.1:80", Interval: time.Second, Timeout: time.Second / 2, Rise: 1, Fall: 1},
+	}
+	doc.Groups = slicesx.Map(doc.Groups, func(g fsm.Group) fsm.Group {
+		g.Checks = []string{"proxy"}
+		g.WhenAllFail = fsm.AllFailRelease
+		return g
+	})
+	replace := fsm.Replace{Document: doc, Seen: raft.State().Document.Revision}
+	if err := raft.Propose(c.t.Context(), fsm.Command{Replace: &replace}); err != nil {
+		c.fail("adding a health check failed: %v", err)
+	}
+	c.run(time.Second)
+	for _, h := range c.hosts {
+		h.proc.member.Agent().Post(core.CheckResult{Check: "proxy", Reason: "connection refused"})
+	}
+	c.await("the groups to be released", settleBound, func() bool {
+		return !slices.ContainsFunc(groups, func(g string) bool { return !raft.State().Assignments[g].Owner.IsZero() })
+	})
+}
+
+// wantIdle fails the test if the term or the log of a running host changes within the duration d.
+func (c *testCluster) wantIdle(d time.Duration) {
+	positions := func() []string {
+		return slicesx.Map(c.runningHosts(), func(h *host) string {
+			term, index := h.proc.member.Raft().TermAndIndex()
+			return fmt.Sprintf("%s: term %d, index %d", h.name(), term, index)
+		})
+	}
+	before := positions()
+	c.run(d)
+	if after := positions(); !slices.Equal(before, after) {
+		c.fail("within %v the settled cluster went from %q to %q, want no elections and no log entries", d, before, after)
 	}
 }
 
