@@ -80,9 +80,15 @@ func (n *Node) hasEntriesThrough(index, term uint64) bool {
 // request that continues exactly where the restored snapshot ends. hashicorp/raft compares with the
 // snapshot only if its cached log ends earlier. Otherwise it looks for the entry in the log, which
 // does not have it, and would reject the leader's entries until the leader takes another snapshot.
-func (s *stores) matchSnapshot(rpc raft.RPC) raft.RPC {
+func (t serialTransport) matchSnapshot(ctx context.Context, rpc raft.RPC) raft.RPC {
 	a, ok := rpc.Command.(*raft.AppendEntriesRequest)
-	if !ok || a.PrevLogEntry == 0 || (position{a.PrevLogEntry, a.PrevLogTerm}) != *s.stale.restored.Load() {
+	if !ok || !t.n.stores.stale.isContinuedBy(a) {
+		return rpc
+	}
+	// The main loop may be installing a newer snapshot. Entries that were stored below that one
+	// could bring back an older membership.
+	t.awaitMainLoop(ctx)
+	if !t.n.stores.stale.isContinuedBy(a) {
 		return rpc
 	}
 	matched := *a
@@ -91,4 +97,9 @@ func (s *stores) matchSnapshot(rpc raft.RPC) raft.RPC {
 	matched.LeaderCommitIndex = cappedCommitIndex(a) // discarded entries must never be committed
 	rpc.Command = &matched
 	return rpc
+}
+
+// isContinuedBy reports whether a request continues exactly where the restored snapshot ends.
+func (s *staleEntries) isContinuedBy(a *raft.AppendEntriesRequest) bool {
+	return a.PrevLogEntry != 0 && position{a.PrevLogEntry, a.PrevLogTerm} == *s.restored.Load()
 }

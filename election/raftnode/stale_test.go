@@ -291,3 +291,26 @@ func TestNoAppendAfterDiscardedEntries(t *testing.T) {
 		}
 	})
 }
+
+// A delayed request that continues at one snapshot arrives while the next is being installed. Raft must
+// still check its previous entry, or it would store entries below the new snapshot.
+func TestDelayedRequestDoesNotMatchReplacedSnapshot(t *testing.T) {
+	for restored, wantPrev := range map[position]uint64{{10, 1}: 0, {20, 1}: 10} {
+		synctest.Test(t, func(t *testing.T) {
+			stale := newStaleEntries()
+			stale.restored.Store(&position{10, 1})
+			trans := serialTransport{n: &Node{stores: &stores{stale: stale}}, rpcs: make(chan raft.RPC)}
+			go func() { // the main loop
+				time.Sleep(time.Second)
+				stale.restored.Store(&restored)
+				<-trans.rpcs
+			}()
+			request := &raft.AppendEntriesRequest{Term: 1, PrevLogEntry: 10, PrevLogTerm: 1}
+			got := trans.matchSnapshot(t.Context(), raft.RPC{Command: request}).Command.(*raft.AppendEntriesRequest)
+			if got.PrevLogEntry != wantPrev {
+				t.Errorf("previous entry of a request after the snapshot %v = %d, want %d",
+					restored, got.PrevLogEntry, wantPrev)
+			}
+		})
+	}
+}
