@@ -18,27 +18,25 @@ var (
 	ordinaryLeases = []time.Duration{config.DefaultLease, time.Second, 3 * time.Second}
 )
 
-// forEachSize runs a test on a formed cluster of each topology and lease. The short tier has only the
-// default lease.
-func forEachSize(t *testing.T, runs int, test func(c *testCluster)) {
-	for i, topo := range append(slices.Clone(topologies), fiveHosts) {
-		for j, lease := range ordinaryLeases {
-			t.Run(fmt.Sprintf("%s/%v", topo.name, lease), func(t *testing.T) {
-				if lease != config.DefaultLease {
-					tier.Long(t)
-				}
-				for s := range seedRange(runs) {
-					synctest.Test(t, func(t *testing.T) {
-						c := topo.build(t, s*100+uint64(10*i+j)) // other hardware for each cluster
-						c.lease = lease
-						c.verbose = true
-						c.form()
-						test(c)
-						c.killAll()
-					})
-				}
+// forEachSize runs a test on formed clusters of each topology and lease in turn. Ten seeds of the package
+// cover every combination once.
+func forEachSize(t *testing.T, test func(c *testCluster)) {
+	topologies := append(slices.Clone(topologies), fiveHosts)
+	combinations := len(topologies) * len(ordinaryLeases)
+	for s := range seedRange(max(1, combinations*numSeeds()/10)) {
+		// The two lengths are coprime, so consecutive seeds reach every combination.
+		topo := topologies[s%uint64(len(topologies))]
+		lease := ordinaryLeases[s%uint64(len(ordinaryLeases))]
+		t.Run(fmt.Sprintf("%s/%v/%d", topo.name, lease, s), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := topo.build(t, s)
+				c.lease = lease
+				c.verbose = true
+				c.form()
+				test(c)
+				c.killAll()
 			})
-		}
+		})
 	}
 }
 
@@ -47,11 +45,10 @@ func forEachSize(t *testing.T, runs int, test func(c *testCluster)) {
 // cut of all hosts and from random faults, and come to rest.
 func TestOrdinaryDisks(t *testing.T) {
 	tier.Long(t)
-	forEachSize(t, max(1, numSeeds()/5), func(c *testCluster) {
+	forEachSize(t, func(c *testCluster) {
 		c.randomizeDisks()
 		deaf := ownerLoss{"stops receiving", (*testCluster).dropInbound, func(c *testCluster, _ *host) { c.net.healAll() }}
-		// ownerLosses would leave an isolated host its path to a shared witness.
-		for _, l := range []ownerLoss{ownerLosses[0], powerCut, ownerLosses[3], deaf} {
+		for _, l := range []ownerLoss{ownerKilled, powerCut, ownerFrozen, deaf} {
 			c.loseLeadingOwner(l)
 		}
 
@@ -70,14 +67,14 @@ func TestOrdinaryDisks(t *testing.T) {
 		c.heal()
 		c.settle(settleBound)
 		c.awaitRest()
-		c.staysAtRest(10 * time.Second)
+		c.wantIdle(10 * time.Second)
 	})
 }
 
 // TestPowerCutOnSlowDisks checks the usual cost of a failover at 50 ms for each sync: one election, which
 // nothing disturbs.
 func TestPowerCutOnSlowDisks(t *testing.T) {
-	forEachSize(t, max(1, numSeeds()/5), func(c *testCluster) {
+	forEachSize(t, func(c *testCluster) {
 		c.setSyncTime(50 * time.Millisecond)
 		limit := c.lease + 1500*time.Millisecond
 		if took := c.loseLeadingOwner(powerCut); took > limit {
@@ -89,15 +86,13 @@ func TestPowerCutOnSlowDisks(t *testing.T) {
 // TestDisksSlowDownAtFailure covers storage that becomes slow just as a host fails, for example because
 // that host's other virtual machines restart. The nodes have measured only the fast disks.
 func TestDisksSlowDownAtFailure(t *testing.T) {
-	forEachSize(t, max(1, numSeeds()/5), func(c *testCluster) {
+	forEachSize(t, func(c *testCluster) {
 		c.loseLeadingOwner(ownerLoss{"loses power as the disks slow down", func(c *testCluster, h *host) {
 			c.setSyncTime(50 * time.Millisecond)
 			powerCut.begin(c, h)
 		}, powerCut.end})
 	})
 }
-
-var powerCut = ownerLosses[1]
 
 // loseLeadingOwner injects the loss of an owner that is the leader too, and returns the time until
 // another host serves the VIP. The first new leader must not be deposed meanwhile.
@@ -156,14 +151,4 @@ func (c *testCluster) awaitRest() {
 		}
 		return c.checker.now()-since >= restTime
 	})
-}
-
-// staysAtRest fails the test if any host starts an election or writes a log entry within d.
-func (c *testCluster) staysAtRest(d time.Duration) {
-	c.t.Helper()
-	before := c.raftPositions()
-	c.run(d)
-	if after := c.raftPositions(); !slices.Equal(before, after) {
-		c.fail("the terms and log indexes of a settled cluster went from %v to %v, want no change", before, after)
-	}
 }
