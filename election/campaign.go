@@ -1,6 +1,7 @@
 package election
 
 import (
+	"slices"
 	"time"
 
 	"github.com/quorate/quorate/fsm"
@@ -55,9 +56,10 @@ func (fd *FailureDetector) NextCampaign(
 	if !missed {
 		return 0, false
 	}
-	turn := CampaignTurn(fd.SlowestSync(voters))
+	survivors := fd.survivors(now, leader, voters)
+	turn := CampaignTurn(fd.SlowestSync(VoterSet{Voters: survivors}))
 	isWitness := func(id fsm.InstanceID) bool { return witnesses != nil && witnesses(id) }
-	delay := time.Duration(fd.turnsBefore(now, leader, voters, isWitness)) * turn
+	delay := time.Duration(fd.turnsBefore(survivors, isWitness)) * turn
 	if isWitness(fd.self) {
 		delay += witnessCampaignLeases * fd.lease
 	}
@@ -77,16 +79,22 @@ func (fd *FailureDetector) NextCampaign(
 	return max(last, first).Add(round), true
 }
 
-// turnsBefore returns the number of voters that campaign before this node.
-func (fd *FailureDetector) turnsBefore(
-	now Instant, leader fsm.InstanceID, voters VoterSet, isWitness func(fsm.InstanceID) bool,
-) (turns int) {
-	for _, id := range voters.Voters {
+// survivors returns the voters that take part in an election to replace the leader: this node, and
+// those that it receives from.
+func (fd *FailureDetector) survivors(now Instant, leader fsm.InstanceID, voters VoterSet) []fsm.InstanceID {
+	return slices.DeleteFunc(slices.Clone(voters.Voters), func(id fsm.InstanceID) bool {
+		return id == leader || fd.Unreachable(now, id)
+	})
+}
+
+// turnsBefore returns the number of survivors that campaign before this node.
+func (fd *FailureDetector) turnsBefore(survivors []fsm.InstanceID, isWitness func(fsm.InstanceID) bool) (turns int) {
+	for _, id := range survivors {
 		before := id.Compare(fd.self) < 0
 		if isWitness(id) != isWitness(fd.self) {
 			before = isWitness(fd.self)
 		}
-		if before && id != leader && !fd.Unreachable(now, id) {
+		if before {
 			turns++
 		}
 	}

@@ -24,7 +24,7 @@ func sampleRenewal(groups int) Renewal {
 		Health:  Health{VoterReady: true, Stopping: true},
 		Hears:   []PeerContact{{n0, time.Millisecond}, {n2, time.Hour}},
 		Sources: []netip.Addr{netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("fe80::1")},
-		Raft:    RaftView{Role: RaftFollower, Term: 1 << 40},
+		Raft:    RaftView{Role: RaftFollower, Term: 1 << 40, SyncTime: 50 * time.Millisecond},
 		Reaches: []uint32{7, 1 << 31},
 		Others:  NonvoterReport{ReachableOnlyListed, []uint32{9, 1 << 30}},
 	}
@@ -161,6 +161,33 @@ func TestDecodeIsForwardCompatible(t *testing.T) {
 		}
 		if got := decode(t, append(d, 1, 2, 3)); !reflect.DeepEqual(got, want) {
 			t.Errorf("Decode(datagram with unknown values and trailing bytes) = %+v, want %+v", got, want)
+		}
+	}
+}
+
+// The sync time of format version 11 follows all earlier fields, so earlier releases ignore it.
+func TestSyncTimeOnWire(t *testing.T) {
+	for _, tt := range []struct {
+		sync, decoded time.Duration
+		links         []LinkCounters
+		suffix        []byte
+	}{
+		{999 * time.Microsecond, 0, nil, nil},
+		{300 * time.Millisecond, 300 * time.Millisecond, nil, []byte{0, 1, 44}}, // after an empty list
+		{300 * time.Millisecond, 300 * time.Millisecond, []LinkCounters{{Voter: 1}}, []byte{1, 44}},
+		{time.Hour, 65535 * time.Millisecond, []LinkCounters{{Voter: 1}}, []byte{255, 255}},
+	} {
+		r := sampleRenewal(1)
+		r.Links = tt.links
+		r.Raft.SyncTime = 0
+		want := append(AppendRenewal(nil, r)[0], tt.suffix...)
+		r.Raft.SyncTime = tt.sync
+		got := AppendRenewal(nil, r)[0]
+		if !slices.Equal(got, want) {
+			t.Errorf("renewal with a sync time of %v = %x, want %x", tt.sync, got, want)
+		}
+		if decoded := decode(t, got).(Renewal).Raft.SyncTime; decoded != tt.decoded {
+			t.Errorf("sync time of %v after a round trip = %v, want %v", tt.sync, decoded, tt.decoded)
 		}
 	}
 }

@@ -3,6 +3,7 @@ package raftnode
 import (
 	"context"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -25,7 +26,7 @@ import (
 // can still finish. It returns without waiting for the election, and fails with
 // ErrNotVoter if the node is not a voter or has no log.
 func (n *Node) Campaign(ctx context.Context) error {
-	return n.ReplaceLeader(ctx, n.lastLeader.Load().Term)
+	return n.ReplaceLeader(ctx, math.MaxUint64)
 }
 
 // ReplaceLeader is like Campaign, but has no effect if this node follows a leader of a later term
@@ -71,7 +72,8 @@ func (n *Node) forceElection(ctx context.Context, r *raft.Raft, rpc raft.RPC) {
 }
 
 // refusesPreVote reports whether this node must refuse a pre-vote, because the request only announces
-// an election, or because one is running. The candidate of the running election may start again.
+// an election, or because one is running. A pre-vote of that election's candidate is not refused,
+// because it shows that the candidate has given up.
 func (n *Node) refusesPreVote(ctx context.Context, request *raft.RequestPreVoteRequest) bool {
 	if isAnnouncement(request) {
 		n.onAnnouncement(request)
@@ -103,9 +105,14 @@ func (n *Node) isCampaignDue() bool {
 // withholdsPreVote reports whether Raft's own timer must not start an election now.
 func (n *Node) withholdsPreVote() bool { return n.runningElection() != nil || n.isCampaignDue() }
 
-// electionTimeout returns the least time for which a candidate waits for votes.
+// ElectionTimeoutFor returns the least time for which a candidate waits for votes, given its lease and
+// the sync time of the slowest voter.
+func ElectionTimeoutFor(lease, sync time.Duration) time.Duration {
+	return max(TimeoutForLease(lease), protocol.VoteWait(sync))
+}
+
 func (n *Node) electionTimeout() time.Duration {
-	return max(TimeoutForLease(n.cfg.Lease), protocol.VoteWait(n.slowestSync()))
+	return ElectionTimeoutFor(n.cfg.Lease, n.slowestSync())
 }
 
 // updateElectionTimeout passes electionTimeout to Raft, which uses it for its next election.

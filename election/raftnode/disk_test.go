@@ -50,6 +50,10 @@ func (f *faultyStore) StoreLogs(e []*raft.Log) error {
 	return f.write(func() error { return f.InmemStore.StoreLogs(e) })
 }
 
+func (f *faultyStore) Set(k, v []byte) error {
+	return f.write(func() error { return f.InmemStore.Set(k, v) })
+}
+
 func (f *faultyStore) SetUint64(k []byte, v uint64) error {
 	return f.write(func() error { return f.InmemStore.SetUint64(k, v) })
 }

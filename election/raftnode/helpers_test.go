@@ -155,7 +155,7 @@ func (l *lan) renew(ctx context.Context, from fsm.InstanceID, n *Node) {
 		case <-tick.C:
 		}
 		leader := n.Leader()
-		as := election.RaftView{Role: election.RaftFollower, Term: leader.Term}
+		as := election.RaftView{Role: election.RaftFollower, Term: leader.Term, SyncTime: n.syncTime(from)}
 		if leader.Self {
 			as.Role = election.RaftLeader
 		}

@@ -50,11 +50,14 @@ func (n *Node) syncTime(id fsm.InstanceID) time.Duration {
 	return sync
 }
 
-// slowestSync returns the longest sync time of this node and the voters.
+// slowestSync returns the longest sync time of this node and the voters whose renewals arrive. The
+// disk of a dead voter may have been failing, and no election waits for it.
 func (n *Node) slowestSync() time.Duration {
 	slowest := n.syncTime(n.cfg.Self.ID)
 	for _, id := range n.VoterLog().Last.Voters {
-		slowest = max(slowest, n.syncTime(id))
+		if sync := n.syncTime(id); sync > slowest && n.peer(serverID(id)).sinceRenewal() < n.cfg.Lease {
+			slowest = sync
+		}
 	}
 	return slowest
 }

@@ -135,8 +135,8 @@ func timeouts(lease, renew, grace, sync, maxHold time.Duration) (all []Timeout) 
 	add("campaign-step", election.CampaignTurn(sync),
 		"delay between the voters' election campaigns, in a fixed order, if "+
 			"the leader is lost too; longer on slow disks")
-	add("not-open", election.TakeoverTimeoutLeases*lease, "an owner that is not serving its group after this time is "+
-		"replaced; doubles with each consecutive failure")
+	add("not-open", election.TakeoverTimeoutLeases*lease+protocol.VoteWait(sync),
+		"an owner that is not serving its group after this time is replaced; doubles with each consecutive failure")
 	add("probe", host.ProbeDuration,
 		"duration of the address conflict probe before a node serves a group for the first time")
 	add("restart-wait", election.WaitAfterRestart(lease+grace),
@@ -148,7 +148,7 @@ func timeouts(lease, renew, grace, sync, maxHold time.Duration) (all []Timeout) 
 	add("raft-heartbeat", raftnode.TimeoutForLease(lease),
 		"Raft heartbeat timeout: fallback election if a follower has no "+
 			"contact with a leader for one to two times this")
-	add("raft-election", max(raftnode.TimeoutForLease(lease), protocol.VoteWait(sync)),
+	add("raft-election", raftnode.ElectionTimeoutFor(lease, sync),
 		"Raft election timeout: an election without a winner is retried "+
 			"after one to two times this; longer on slow disks")
 	return all

@@ -7,6 +7,7 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	. "github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/protocol/feature"
 	"github.com/quorate/quorate/tests/testutil/coretest"
 )
 
@@ -31,6 +32,20 @@ func TestUptimeOfYears(t *testing.T) {
 			reachable)
 	}
 	s.NextRenewal(2 * year) // fails the test if the renewal cannot be decoded
+}
+
+func TestRenewalReportsSyncTime(t *testing.T) {
+	const sync = 50 * time.Millisecond
+	gate := feature.SyncTimes.Level()
+	for level, want := range map[uint8]time.Duration{gate - 1: 0, gate: sync} {
+		s := coretest.NewSingleNode(t, 0)
+		s.Form(coretest.Document())
+		s.Apply(fsm.Command{Raise: &fsm.Raise{Level: level}})
+		s.Step(SyncTimeChanged{SyncTime: sync})
+		if got := s.NextRenewal(coretest.RenewInterval).Raft.SyncTime; got != want {
+			t.Errorf("sync time in a renewal at format version %d = %v, want %v", level, got, want)
+		}
+	}
 }
 
 // Two machines run with copies of one data directory. Until the voter receives from the first again

@@ -1,0 +1,206 @@
+package raftnode
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/protocol"
+	"github.com/quorate/quorate/tests/testutil/must"
+)
+
+// formOnDisks forms an idle cluster under n1, and returns a function that sets the time of one sync
+// on all of its disks.
+func (l *lan) formOnDisks(lease time.Duration) (setSyncTime func(time.Duration)) {
+	l.lease = lease
+	var disks []*faultyStore
+	for i := range l.hosts {
+		disks = append(disks, onFaultyDisk(l, i))
+	}
+	l.form()
+	time.Sleep(time.Second)
+	return func(sync time.Duration) {
+		for _, d := range disks {
+			d.mu.Lock()
+			d.slow = protocol.SyncsPerWrite * sync
+			d.mu.Unlock()
+		}
+	}
+}
+
+// measureDisks commits entries until every node has measured its disk.
+func (l *lan) measureDisks() {
+	for range maxSyncSamples {
+		l.propose(l.hosts[0], fsm.Command{Drain: &fsm.Drain{Node: l.hosts[0].self.ID}})
+	}
+	time.Sleep(time.Second)
+}
+
+// wantLeader fails the test unless h is the leader in the given term.
+func (l *lan) wantLeader(h *host, term uint64) {
+	l.t.Helper()
+	if got := l.leader(); got != h || got.Leader().Term != term {
+		l.t.Errorf("%s leads in term %d, want %s in term %d", got.self.Name, got.Leader().Term, h.self.Name, term)
+	}
+}
+
+// A second campaign has no effect, at whatever point of the first it comes. The disks have only just
+// become slow, so no node has measured them.
+func TestSecondCampaignDoesNotDisturbFirst(t *testing.T) {
+	for _, size := range []int{3, 5} {
+		for delay := 50 * time.Millisecond; delay < time.Second; delay += 110 * time.Millisecond {
+			t.Run(fmt.Sprintf("%d voters/%v", size, delay), func(t *testing.T) {
+				withLAN(t, size, func(t *testing.T, l *lan) {
+					l.formOnDisks(time.Second)(50 * time.Millisecond)
+					term := l.hosts[0].Leader().Term
+					must.Do(t, l.hosts[0].stop())
+					must.Do(t, l.hosts[1].ReplaceLeader(t.Context(), term))
+					time.Sleep(delay)
+					must.Do(t, l.hosts[2].ReplaceLeader(t.Context(), term))
+					time.Sleep(10 * time.Second)
+					l.wantLeader(l.hosts[1], term+1)
+				})
+			})
+		}
+	}
+}
+
+// At 100 ms for each sync, an election outlasts both Raft's timers and the timeout of a request.
+func TestElectionOutlastsRaftTimeouts(t *testing.T) {
+	for range 10 { // Raft's timers are random
+		withLAN(t, 3, func(t *testing.T, l *lan) {
+			l.formOnDisks(250 * time.Millisecond)(100 * time.Millisecond)
+			l.measureDisks()
+			term := l.hosts[0].Leader().Term
+			must.Do(t, l.hosts[0].stop())
+			time.Sleep(200 * time.Millisecond)
+			must.Do(t, l.hosts[1].Campaign(t.Context()))
+			time.Sleep(10 * time.Second)
+			l.wantLeader(l.hosts[1], term+1)
+		})
+	}
+}
+
+// A voter that has refused its vote to a candidate with a shorter log does not wait for that election.
+func TestRefusedCandidateDelaysNoCampaign(t *testing.T) {
+	withLAN(t, 3, func(t *testing.T, l *lan) {
+		setSyncTime := l.formOnDisks(3 * time.Second)
+		must.Do(t, l.hosts[1].stop())
+		l.propose(l.hosts[0], assign(l.hosts[0], l.hosts[0].self.ID))
+		term := l.hosts[0].Leader().Term
+		must.Do(t, l.hosts[0].stop())
+		setSyncTime(10 * time.Millisecond)
+		must.Do(t, l.start(1).Campaign(t.Context()))
+		time.Sleep(100 * time.Millisecond)
+
+		began := time.Now()
+		must.Do(t, l.hosts[2].Campaign(t.Context()))
+		l.wantLeader(l.hosts[2], term+2)
+		if took, limit := time.Since(began), protocol.ElectionWait(10*time.Millisecond); took > limit {
+			t.Errorf("the election after a refused vote took %v, want at most %v", took, limit)
+		}
+	})
+}
+
+// A voteDropper fails every pre-vote, and every vote request while dropping is true.
+type voteDropper struct {
+	preVoteDropper
+	dropping *atomic.Bool
+}
+
+func (d voteDropper) RequestVote(
+	id raft.ServerID, to raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse,
+) error {
+	if d.dropping.Load() {
+		return errors.New("dropped")
+	}
+	return d.preVoteDropper.RequestVote(id, to, args, resp)
+}
+
+// A candidate ignores a campaign while its election can still finish, and starts again after that.
+func TestForcedRetryAfterLostElection(t *testing.T) {
+	withLAN(t, 3, func(t *testing.T, l *lan) {
+		var dropping atomic.Bool
+		l.wrapTransports(func(_ *host, inner voteTransport) voteTransport {
+			return voteDropper{preVoteDropper{inner}, &dropping}
+		})
+		l.formOnDisks(250 * time.Millisecond)
+		candidate := l.hosts[1]
+		must.Do(t, l.hosts[0].stop())
+		dropping.Store(true)
+		must.Do(t, candidate.Campaign(t.Context()))
+		time.Sleep(l.lease / 2)
+		dropping.Store(false)
+
+		for _, wantLeads := range []bool{false, true} {
+			must.Do(t, candidate.Campaign(t.Context()))
+			time.Sleep(l.lease * 3 / 5)
+			if leads := candidate.Leader().Self; leads != wantLeads {
+				t.Fatalf("the candidate leads after its repeated campaign: %t, want %t", leads, wantLeads)
+			}
+		}
+	})
+}
+
+// With a long lease, Raft's timer expires at about the time of the first campaign. It must leave that
+// time to the voters' turns, and elect a leader if no voter has campaigned.
+func TestRaftTimerYieldsToCampaigns(t *testing.T) {
+	const sync = 50 * time.Millisecond
+	for range 10 { // Raft's timers are random
+		withLAN(t, 3, func(t *testing.T, l *lan) {
+			l.formOnDisks(3 * time.Second)(sync)
+			l.measureDisks()
+			term := l.hosts[0].Leader().Term
+			must.Do(t, l.hosts[0].stop())
+			turn := election.CampaignTurn(sync)
+			time.Sleep(l.lease - election.CampaignHeadStart)
+			// The timer can expire a little before the turns are protected, because heartbeats are rare.
+			if l.hosts[1].Leader().Term > term && !l.hosts[1].Leader().ID.IsZero() {
+				return
+			}
+			time.Sleep(turn + turn/2)
+			if got := l.hosts[1].Stats().Term; got != term {
+				t.Errorf("term during the voters' turns = %d, want %d", got, term)
+			}
+			l.leader()
+		})
+	}
+}
+
+// A request that was meant for an earlier leader does not depose its successor, but Campaign does.
+func TestReplaceLeaderSparesSuccessor(t *testing.T) {
+	withLAN(t, 3, func(t *testing.T, l *lan) {
+		l.formOnDisks(250 * time.Millisecond)
+		term := l.hosts[0].Leader().Term
+		must.Do(t, l.hosts[1].ReplaceLeader(t.Context(), term-1))
+		time.Sleep(time.Second)
+		l.wantLeader(l.hosts[0], term)
+		must.Do(t, l.hosts[1].Campaign(t.Context()))
+		time.Sleep(time.Second)
+		l.wantLeader(l.hosts[1], term+1)
+	})
+}
+
+// The sync time is half of a transaction. One slow write does not change it, and three do.
+func TestSyncTimeIsMedianOfRecentWrites(t *testing.T) {
+	withLAN(t, 1, func(t *testing.T, l *lan) {
+		setSyncTime := l.formOnDisks(250 * time.Millisecond)
+		h := l.hosts[0]
+		var got []time.Duration
+		for _, ms := range []time.Duration{400, 0, 50, 50, 50, 0, 0, 0} {
+			setSyncTime(ms * time.Millisecond)
+			l.propose(h, fsm.Command{Drain: &fsm.Drain{Node: h.self.ID}})
+			got = append(got, h.slowestSync()/time.Millisecond)
+		}
+		if want := []time.Duration{0, 0, 0, 50, 50, 50, 50, 0}; !slices.Equal(got, want) {
+			t.Errorf("sync times in milliseconds after each write = %d, want %d", got, want)
+		}
+	})
+}
