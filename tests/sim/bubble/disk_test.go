@@ -4,11 +4,13 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
+	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/internal/protocol"
 )
@@ -103,6 +105,17 @@ func (d *disk) write(do func() error) error {
 		return fmt.Errorf("write: %w", net.ErrClosed)
 	}
 	return do()
+}
+
+// isLogLocked reports whether the Raft log in dir is still open. A node that gives up waiting for Raft
+// to stop leaves it to the exit of the real process to close the file.
+func isLogLocked(dir string) bool {
+	f, err := os.Open(filepath.Join(dir, "raft.db"))
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	return unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) != nil
 }
 
 // copy copies the files of a killed process to the directory to, and returns that directory.
