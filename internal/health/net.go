@@ -121,10 +121,14 @@ func checkResponse(ctx context.Context, c fsm.HTTPCheck, match *regexp.Regexp, r
 		return nil
 	}
 	body, err := io.ReadAll(io.LimitReader(r.Body, maxReadBytes))
+	matches := match.Match(body)
+	if err == nil && !matches {
+		err = ctx.Err() // a server may end the body in reaction to the check's timeout
+	}
 	if err != nil {
 		return fmt.Errorf("after %d bytes of the body: %w", len(body), netError(ctx, err))
 	}
-	if !match.Match(body) {
+	if !matches {
 		return fmt.Errorf("the body does not match %q (read %d bytes)", c.Match, len(body))
 	}
 	return nil
