@@ -16,7 +16,7 @@ import (
 // file keeps a second one from starting while the first can still finish:
 //
 //   - A node that knows of a running election starts no other, and refuses other nodes' pre-votes.
-//   - Raft's own timer starts no election while the voters take their turns to replace a silent leader.
+//   - Raft's own timer starts no election just as the first voter campaigns to replace a silent leader.
 //   - A candidate waits for its votes as long as the slowest disk may need.
 //
 // None of this affects safety, because Raft tolerates lost requests and any timeouts.
@@ -84,26 +84,27 @@ func (n *Node) refusesPreVote(ctx context.Context, request *raft.RequestPreVoteR
 	return running != nil && running.candidate != raft.ServerAddress(request.Addr)
 }
 
-// isCampaignDue reports whether the leader has been silent for so long that an election begun now
-// would overlap the voters' first round of campaigns; see election.FailureDetector.NextCampaign.
+// isCampaignDue reports whether the leader has been silent for so long that the first voter is about to
+// campaign, or has just begun; see election.FailureDetector.NextCampaign. An election that began now
+// could not be announced in time.
 func (n *Node) isCampaignDue() bool {
 	leader := n.lastLeader.Load().ID
 	if leader.IsZero() || leader == n.cfg.Self.ID {
 		return false
 	}
 	lease := n.cfg.Lease
-	turn := election.CampaignTurn(n.slowestSync())
 	firstTurn := lease - protocol.CampaignLeadTime(lease, election.CampaignHeadStart)
-	from := max(firstTurn-turn, lease/2)
-	until := lease + time.Duration(len(n.VoterLog().Last.Voters)-1)*turn
+	from := max(firstTurn-election.CampaignStagger, lease/2) // a shorter silence is normal
 	silence := n.peer(serverID(leader)).sinceRenewal()
-	// Only Raft's timer replaces a leader whose connections have failed while its renewals arrive,
-	// and those can be rare if that leader has a longer lease.
-	return from <= silence && silence < until && n.hadLeaderRPCWithin(until+protocol.MaxHeartbeatInterval)
+	return from <= silence && silence < lease+election.CampaignStagger
 }
 
-// withholdsPreVote reports whether Raft's own timer must not start an election now.
-func (n *Node) withholdsPreVote() bool { return n.runningElection() != nil || n.isCampaignDue() }
+// withholdsPreVote reports whether Raft's own timer must not start an election now. If the running
+// election is this node's own, Raft has already given it up.
+func (n *Node) withholdsPreVote() bool {
+	running := n.runningElection()
+	return running != nil && running.candidate != n.addr || n.isCampaignDue()
+}
 
 // ElectionTimeoutFor returns the least time for which a candidate waits for votes, given its lease and
 // the sync time of the slowest voter.

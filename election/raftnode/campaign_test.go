@@ -28,9 +28,7 @@ func (l *lan) formOnDisks(lease time.Duration) (setSyncTime func(time.Duration))
 	time.Sleep(time.Second)
 	return func(sync time.Duration) {
 		for _, d := range disks {
-			d.mu.Lock()
-			d.slow = protocol.SyncsPerWrite * sync
-			d.mu.Unlock()
+			d.setWriteTime(protocol.SyncsPerWrite * sync)
 		}
 	}
 }
@@ -55,10 +53,10 @@ func (l *lan) wantLeader(h *host, term uint64) {
 // become slow, so no node has measured them.
 func TestSecondCampaignDoesNotDisturbFirst(t *testing.T) {
 	for _, size := range []int{3, 5} {
-		for delay := 50 * time.Millisecond; delay < time.Second; delay += 110 * time.Millisecond {
+		for delay := 50 * time.Millisecond; delay < 1400*time.Millisecond; delay += 150 * time.Millisecond {
 			t.Run(fmt.Sprintf("%d voters/%v", size, delay), func(t *testing.T) {
 				withLAN(t, size, func(t *testing.T, l *lan) {
-					l.formOnDisks(time.Second)(50 * time.Millisecond)
+					l.formOnDisks(250 * time.Millisecond)(90 * time.Millisecond)
 					term := l.hosts[0].Leader().Term
 					must.Do(t, l.hosts[0].stop())
 					must.Do(t, l.hosts[1].ReplaceLeader(t.Context(), term))
@@ -149,29 +147,47 @@ func TestForcedRetryAfterLostElection(t *testing.T) {
 	})
 }
 
-// With a long lease, Raft's timer expires at about the time of the first campaign. It must leave that
-// time to the voters' turns, and elect a leader if no voter has campaigned.
-func TestRaftTimerYieldsToCampaigns(t *testing.T) {
-	const sync = 50 * time.Millisecond
-	for range 10 { // Raft's timers are random
+// With a long lease, Raft's timer expires at about the time of the first campaign. Whichever comes
+// first, there is only one election.
+func TestRaftTimerYieldsToCampaign(t *testing.T) {
+	for range 30 { // Raft's timers are random
 		withLAN(t, 3, func(t *testing.T, l *lan) {
-			l.formOnDisks(3 * time.Second)(sync)
-			l.measureDisks()
+			l.formOnDisks(3 * time.Second)(50 * time.Millisecond)
 			term := l.hosts[0].Leader().Term
 			must.Do(t, l.hosts[0].stop())
-			turn := election.CampaignTurn(sync)
-			time.Sleep(l.lease - election.CampaignHeadStart)
-			// The timer can expire a little before the turns are protected, because heartbeats are rare.
-			if l.hosts[1].Leader().Term > term && !l.hosts[1].Leader().ID.IsZero() {
-				return
+			silence := l.hosts[1].peer(l.hosts[0].id).sinceRenewal()
+			time.Sleep(l.lease - election.CampaignHeadStart - silence)
+			for _, h := range l.hosts[1:] {
+				if h.Stats().Term == term && !h.withholdsPreVote() {
+					t.Errorf("%s would send a pre-vote at the time of the first campaign, want it withheld", h.self.Name)
+				}
 			}
-			time.Sleep(turn + turn/2)
-			if got := l.hosts[1].Stats().Term; got != term {
-				t.Errorf("term during the voters' turns = %d, want %d", got, term)
+			must.Do(t, l.hosts[1].ReplaceLeader(t.Context(), term))
+			time.Sleep(time.Second)
+			if l.hosts[1].Leader().ID.IsZero() {
+				t.Error("no leader is known 1s after the campaign, want one")
 			}
-			l.leader()
 		})
 	}
+}
+
+// A candidate with a fast disk does not give up while a voter whose disk has just become slow is
+// storing its vote.
+func TestCandidateAwaitsSlowVoter(t *testing.T) {
+	withLAN(t, 3, func(t *testing.T, l *lan) {
+		l.lease = 250 * time.Millisecond
+		disk := onFaultyDisk(l, 2)
+		l.form()
+		time.Sleep(time.Second)
+		term := l.hosts[0].Leader().Term
+		must.Do(t, l.hosts[0].stop())
+		disk.setWriteTime(150 * time.Millisecond)
+		for range 2 {
+			must.Do(t, l.hosts[1].ReplaceLeader(t.Context(), term))
+			time.Sleep(400 * time.Millisecond)
+		}
+		l.wantLeader(l.hosts[1], term+1)
+	})
 }
 
 // A request that was meant for an earlier leader does not depose its successor, but Campaign does.

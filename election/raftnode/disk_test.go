@@ -30,6 +30,12 @@ func (f *faultyStore) set(hang chan struct{}, err error) {
 	f.err = err
 }
 
+func (f *faultyStore) setWriteTime(d time.Duration) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.slow = d
+}
+
 func (f *faultyStore) write(do func() error) error {
 	f.mu.Lock()
 	hang := f.hang

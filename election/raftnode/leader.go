@@ -33,7 +33,7 @@ func (n *Node) observe(o *raft.Observation) bool {
 // term that this node leads. It runs until ctx is done.
 func (n *Node) watchLeader(ctx context.Context, r *raft.Raft) {
 	for {
-		n.updateElectionTimeout() // the voters or their sync times may have changed
+		n.updateElectionTimeout() // the voters may have changed
 		info := n.currentLeader(r)
 		if info.Self && n.openedTerm.Load() != info.Term {
 			n.proposeLead(r, info.Term)

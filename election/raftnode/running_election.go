@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -36,7 +37,10 @@ func (n *Node) runningElection() *candidacy {
 	// The lease allows for the network and for busy hosts.
 	wait := protocol.VoteWait(n.slowestSync()) + min(n.cfg.Lease, protocol.MaxRaftTimeout)
 	isOpen := func(c *candidacy) bool {
-		return c != nil && c.term > n.lastLeader.Load().Term && time.Since(c.seenAt) < wait
+		if c == nil || c.term <= n.lastLeader.Load().Term {
+			return false
+		}
+		return time.Since(c.seenAt) < wait || c.candidate == n.addr && n.awaitsVote()
 	}
 	if announced := n.lastAnnounced.Load(); isOpen(announced) && announced.term > r.CurrentTerm() {
 		return announced
@@ -45,6 +49,14 @@ func (n *Node) runningElection() *candidacy {
 		return voted
 	}
 	return nil
+}
+
+// awaitsVote reports whether a live voter has yet to reply to this node's vote request. That voter may
+// be storing its vote on a disk that is slower than it has reported.
+func (n *Node) awaitsVote() bool {
+	return slices.ContainsFunc(n.VoterLog().Last.Voters, func(id fsm.InstanceID) bool {
+		return n.peer(serverID(id)).voteRequests.Load() > 0 && n.isRenewing(id)
+	})
 }
 
 // An electionObserver is a stable store that notices this node's own elections and its votes.
@@ -57,7 +69,7 @@ type electionObserver struct {
 // becomes a follower first.
 func (s electionObserver) SetUint64(key []byte, value uint64) error {
 	if r := s.n.raft.Load(); r != nil && string(key) == keyCurrentTerm && r.State() == raft.Candidate {
-		time.AfterFunc(announceDelay, func() { s.n.announceElection(value) })
+		go s.n.announceWhileVoting(value)
 	}
 	return s.StableStore.SetUint64(key, value)
 }
@@ -73,13 +85,37 @@ func (s electionObserver) Set(key, value []byte) error {
 	return nil
 }
 
-// announceElection tells the other voters of this node's election for a term, unless the node has
-// stored its vote by now or is unable to. The announcement is a pre-vote for an empty log, which
-// earlier releases refuse. Witnesses campaign last, and need none.
-func (n *Node) announceElection(term uint64) {
-	if voted := n.lastVote.Load(); voted != nil && voted.term >= term || !n.stores.disk.isHealthy() {
-		return
+// announceWhileVoting announces this node's election for a term until the node has stored its own vote,
+// or turns out to be unable to. The other voters wait a lease for each announcement.
+func (n *Node) announceWhileVoting(term uint64) {
+	for pause := announceDelay; ; pause = max(announceDelay, n.cfg.Lease/2) {
+		select {
+		case <-time.After(pause):
+		case <-n.stores.stopped:
+			return
+		}
+		if !n.isStoringOwnVote(term) {
+			return
+		}
+		n.announceElection(term)
 	}
+}
+
+// isStoringOwnVote reports whether this node is a candidate for a term, and is still writing its vote
+// to a working disk.
+func (n *Node) isStoringOwnVote(term uint64) bool {
+	r := n.raft.Load()
+	if r == nil || r.State() != raft.Candidate || r.CurrentTerm() > term {
+		return false
+	}
+	voted := n.lastVote.Load()
+	hasVoted := voted != nil && voted.term >= term
+	return !hasVoted && n.stores.disk.isHealthy()
+}
+
+// announceElection tells the other voters of this node's election for a term. The announcement is a
+// pre-vote for an empty log, which earlier releases refuse. Witnesses campaign last, and need none.
+func (n *Node) announceElection(term uint64) {
 	request := &raft.RequestPreVoteRequest{RPCHeader: n.rpcHeader(n.id, n.addr), Term: term}
 	for _, s := range n.servers() {
 		if s.ID != n.id && s.Suffrage == raft.Voter && !n.isWitness(s.ID) {

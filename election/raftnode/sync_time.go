@@ -36,10 +36,17 @@ func (m *syncMeter) add(sync time.Duration) (changed bool) {
 
 // onSyncTime handles a new median of this node's own syncs.
 func (n *Node) onSyncTime(sync time.Duration) {
-	n.syncTimes.Store(n.cfg.Self.ID, sync)
-	n.updateElectionTimeout()
+	n.recordSyncTime(n.cfg.Self.ID, sync)
 	if n.cfg.OnSyncTime != nil {
 		n.cfg.OnSyncTime(sync)
+	}
+}
+
+// recordSyncTime records the sync time of this or another node.
+func (n *Node) recordSyncTime(id fsm.InstanceID, sync time.Duration) {
+	if sync != n.syncTime(id) {
+		n.syncTimes.Store(id, sync)
+		n.updateElectionTimeout()
 	}
 }
 
@@ -55,7 +62,7 @@ func (n *Node) syncTime(id fsm.InstanceID) time.Duration {
 func (n *Node) slowestSync() time.Duration {
 	slowest := n.syncTime(n.cfg.Self.ID)
 	for _, id := range n.VoterLog().Last.Voters {
-		if sync := n.syncTime(id); sync > slowest && n.peer(serverID(id)).sinceRenewal() < n.cfg.Lease {
+		if sync := n.syncTime(id); sync > slowest && n.isRenewing(id) {
 			slowest = sync
 		}
 	}

@@ -88,7 +88,7 @@ func TestPowerCutOnSlowDisks(t *testing.T) {
 func TestDisksSlowDownAtFailure(t *testing.T) {
 	forEachSize(t, func(c *testCluster) {
 		c.loseLeadingOwner(ownerLoss{"loses power as the disks slow down", func(c *testCluster, h *host) {
-			c.setSyncTime(50 * time.Millisecond)
+			c.setSyncTime(c.jitter(slowestSync/2, slowestSync))
 			powerCut.begin(c, h)
 		}, powerCut.end})
 	})
