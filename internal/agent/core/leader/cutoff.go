@@ -75,7 +75,9 @@ func (c *Controller) maybeReplaceCutOffLeader() {
 		c.stalled = stalledLeader{term: s.Leader.Term}
 	}
 	slot := slices.Index(s.VoterLog.Last.Voters, s.Self.ID)
-	if slot < 0 || s.IsWitness(s.Self.ID) || s.FirstNetwork.CutOff || s.Stopping || !c.leaderOwnsCutOffGroup() {
+	// The log of a node that cannot write stands still under every leader.
+	canJudge := s.DiskErr == nil && !s.FirstNetwork.CutOff && !s.Stopping
+	if slot < 0 || s.IsWitness(s.Self.ID) || !canJudge || !c.leaderOwnsCutOffGroup() {
 		c.stalled.since = 0
 		return
 	}
