@@ -4,18 +4,24 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/protocol"
 )
 
 // openTimePerAddress is the time that an owner is given to probe and install one address.
 const openTimePerAddress = time.Millisecond
 
 // An openAllowance computes the time that owners get to bring up a group, beyond the usual timeout.
-// Each part visits all groups and is rarely needed, so it is computed once, on first use. An
-// openAllowance is valid for one view.
+// The parts that visit all groups or peers are rarely needed, so they are computed once, on first use.
+// An openAllowance is valid for one view.
 type openAllowance struct {
 	controller *Controller
 	openTimes  map[fsm.InstanceID]time.Duration // nil until computed
 	maxGrace   time.Duration
+	diskWait   time.Duration // how long an owner may still be storing a vote and earlier entries
+}
+
+func (c *Controller) newOpenAllowance() *openAllowance {
+	return &openAllowance{controller: c, diskWait: protocol.VoteWait(c.shared.SlowestSync())}
 }
 
 // openTime returns the time that a node needs for the addresses of the groups that it owns but does

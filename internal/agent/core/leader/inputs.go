@@ -98,7 +98,7 @@ func (c *Controller) addReport(n *placement.Node, s election.GroupState) {
 
 // addOpenings adds what is known about the groups' current and recent owners.
 func (c *Controller) addOpenings(in *placement.Inputs) {
-	extra := &openAllowance{controller: c}
+	extra := c.newOpenAllowance()
 	shortestTimeout := min(c.shared.Lease, maxUnableWait) // see isOverdue
 	for name, o := range c.openings {
 		c.addFailures(in, name, o)
