@@ -151,16 +151,10 @@ func (c *testCluster) failServiceEverywhere() {
 
 // wantIdle fails the test if the term or the log of a running host changes within the duration d.
 func (c *testCluster) wantIdle(d time.Duration) {
-	positions := func() []string {
-		return slicesx.Map(c.runningHosts(), func(h *host) string {
-			term, index := h.proc.member.Raft().TermAndIndex()
-			return fmt.Sprintf("%s: term %d, index %d", h.name(), term, index)
-		})
-	}
-	before := positions()
+	before := c.raftPositions()
 	c.run(d)
-	if after := positions(); !slices.Equal(before, after) {
-		c.fail("within %v the settled cluster went from %q to %q, want no elections and no log entries", d, before, after)
+	if after := c.raftPositions(); !slices.Equal(before, after) {
+		c.fail("within %v the settled cluster went from %+v to %+v, want no elections and no log entries", d, before, after)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/util/slicesx"
 	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
@@ -94,43 +95,57 @@ func TestDisksSlowDownAtFailure(t *testing.T) {
 	})
 }
 
+// makeLeader makes h the leader of a cluster at rest.
+func (c *testCluster) makeLeader(h *host) {
+	c.t.Helper()
+	if c.leader() == h {
+		return
+	}
+	c.campaign(h)
+	c.await(h.name()+" to win its campaign", takeoverBound, func() bool { return c.leader() == h })
+	c.awaitRest()
+}
+
 // loseLeadingOwner injects the loss of an owner that is the leader too, and returns the time until
-// another host serves the VIP. The first new leader must not be deposed meanwhile.
+// another host serves the VIP. The VIP must then stay up, and the new leader must stay in office.
 func (c *testCluster) loseLeadingOwner(l ownerLoss) time.Duration {
 	c.t.Helper()
 	c.awaitRest()
 	old := c.owner()
-	if c.leader() != old {
-		c.campaign(old)
-		c.await("the owner to win its campaign", takeoverBound, func() bool { return c.leader() == old })
-		c.awaitRest()
-	}
+	c.makeLeader(old)
 	c.run(c.jitter(0, c.lease))
-	c.checker.tracef("the leading owner %s %s", old.name(), l.name)
-	l.begin(c, old)
-	worst := config.WorstFailover(c.lease, election.GraceWithBPFFence)
-	took := c.await("another host to take over from a leading owner that "+l.name, worst, func() bool {
-		k := c.checker.holder(vips[0])
-		return k != nil && k != old.kernel
-	})
-	c.checker.tracef("%s served after %v", vips[0], took)
+	took := c.loseOwner(old, l, config.WorstFailover(c.lease, election.GraceWithBPFFence))
+	term := c.leaderTerm()
 	if gap := c.gap(2 * time.Second); gap > 5*time.Millisecond {
 		c.missf("after the takeover the VIP was down again for %v, want at most 5ms", gap)
+	}
+	if got := c.leaderTerm(); got != term {
+		c.missf("after the takeover the leader's term changed from %d to %d, want no further election", term, got)
 	}
 	l.end(c, old)
 	c.settle(settleBound)
 	return took
 }
 
+// leaderTerm returns the latest term in which a running host knows a leader.
+func (c *testCluster) leaderTerm() (term uint64) {
+	for _, h := range c.runningHosts() {
+		if leader := h.proc.member.Raft().Leader(); !leader.ID.IsZero() {
+			term = max(term, leader.Term)
+		}
+	}
+	return term
+}
+
 // A raftPosition is the term and the last log index of one host.
 type raftPosition struct{ term, index uint64 }
 
-func (c *testCluster) raftPositions() (all []raftPosition) {
-	for _, h := range c.hosts {
-		stats := h.proc.member.Raft().Stats()
-		all = append(all, raftPosition{stats.Term, stats.LastIndex})
-	}
-	return all
+// raftPositions returns the positions of the running hosts.
+func (c *testCluster) raftPositions() []raftPosition {
+	return slicesx.Map(c.runningHosts(), func(h *host) raftPosition {
+		term, index := h.proc.member.Raft().TermAndIndex()
+		return raftPosition{term, index}
+	})
 }
 
 // restTime is how long a cluster must hold no election and write no entry to be at rest. By then each
