@@ -57,9 +57,18 @@ func (o *availabilityOracle) canKnowOfOutage(g *watchedGroup, h *host) bool {
 	if holder == nil || g.downFor <= lanDetectionTime+learningTime {
 		return false
 	}
+	if o.isBehindExtremeLoss(holder) {
+		return false
+	}
 	// A node reports one reason for each group, and a failing health check takes precedence.
 	isReported := !o.failsCheck(holder) && o.faults.isLossFree(h.i, holder.i)
 	return !o.isCutOffUnknowingly(g.link, holder) && (h == holder || isReported)
+}
+
+// isBehindExtremeLoss reports whether every path of h is cut, or loses so much that TCP stalls. Retransmissions
+// can keep the lease of such a host, but the reports that show another host's majority rarely arrive.
+func (o *availabilityOracle) isBehindExtremeLoss(h *host) bool {
+	return !slices.ContainsFunc(o.hosts, func(v *host) bool { return v != h && o.faults.passesTCP(h.i, v.i) })
 }
 
 // isCutOffUnknowingly reports whether h, which may be nil, is cut off from the client without any
