@@ -70,6 +70,19 @@ func TestSecondCampaignDoesNotDisturbFirst(t *testing.T) {
 	}
 }
 
+// With a long lease, a candidate still repeats its announcement before the other voters forget it.
+func TestAnnouncementLastsWithLongLease(t *testing.T) {
+	withLAN(t, 3, func(t *testing.T, l *lan) {
+		l.formOnDisks(10 * time.Second)(450 * time.Millisecond) // a vote takes 2.7 s
+		must.Do(t, l.hosts[0].stop())
+		must.Do(t, l.hosts[1].Campaign(t.Context()))
+		time.Sleep(2500 * time.Millisecond)
+		if got := l.hosts[2].runningElection(); got == nil || got.candidate != l.hosts[1].addr {
+			t.Errorf("runningElection() on n3 = %+v while n2 stores its vote, want the election of n2", got)
+		}
+	})
+}
+
 // At 100 ms for each sync, an election outlasts both Raft's timers and the timeout of a request.
 func TestElectionOutlastsRaftTimeouts(t *testing.T) {
 	for range 10 { // Raft's timers are random
@@ -162,17 +175,21 @@ func TestRaftTimerYieldsToCampaign(t *testing.T) {
 					t.Errorf("%s would send a pre-vote at the time of the first campaign, want it withheld", h.self.Name)
 				}
 			}
+			lastTerm := term + 1
+			if l.hosts[1].raft.Load().State() == raft.Candidate {
+				lastTerm++ // forceElection may skip a term to end a pre-vote
+			}
 			must.Do(t, l.hosts[1].ReplaceLeader(t.Context(), term))
 			time.Sleep(time.Second)
-			if l.hosts[1].Leader().ID.IsZero() {
-				t.Error("no leader is known 1s after the campaign, want one")
+			if got := l.hosts[1].Leader(); got.ID.IsZero() || got.Term > lastTerm {
+				t.Errorf("1s after the campaign the leader is %+v, want one with a term of at most %d", got, lastTerm)
 			}
 		})
 	}
 }
 
-// A candidate with a fast disk does not give up while a voter whose disk has just become slow is
-// storing its vote.
+// A candidate with a fast disk ignores a further campaign while a voter whose disk has just become slow
+// is storing its vote. That vote arrives before Raft's election timeout, which still applies.
 func TestCandidateAwaitsSlowVoter(t *testing.T) {
 	withLAN(t, 3, func(t *testing.T, l *lan) {
 		l.lease = 250 * time.Millisecond

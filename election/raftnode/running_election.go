@@ -34,8 +34,7 @@ func (n *Node) runningElection() *candidacy {
 	if r == nil {
 		return nil
 	}
-	// The lease allows for the network and for busy hosts.
-	wait := protocol.VoteWait(n.slowestSync()) + min(n.cfg.Lease, protocol.MaxRaftTimeout)
+	wait := protocol.VoteWait(n.slowestSync()) + n.electionMargin()
 	isOpen := func(c *candidacy) bool {
 		if c == nil || c.term <= n.lastLeader.Load().Term {
 			return false
@@ -50,6 +49,10 @@ func (n *Node) runningElection() *candidacy {
 	}
 	return nil
 }
+
+// electionMargin is how long an election may take beyond its writes. It allows for the network and for
+// busy hosts.
+func (n *Node) electionMargin() time.Duration { return min(n.cfg.Lease, protocol.MaxRaftTimeout) }
 
 // awaitsVote reports whether a live voter has yet to reply to this node's vote request. That voter may
 // be storing its vote on a disk that is slower than it has reported.
@@ -86,9 +89,9 @@ func (s electionObserver) Set(key, value []byte) error {
 }
 
 // announceWhileVoting announces this node's election for a term until the node has stored its own vote,
-// or turns out to be unable to. The other voters wait a lease for each announcement.
+// or turns out to be unable to. The other voters wait at least electionMargin after each announcement.
 func (n *Node) announceWhileVoting(term uint64) {
-	for pause := announceDelay; ; pause = max(announceDelay, n.cfg.Lease/2) {
+	for pause := announceDelay; ; pause = max(announceDelay, n.electionMargin()/2) {
 		select {
 		case <-time.After(pause):
 		case <-n.stores.stopped:
