@@ -65,8 +65,9 @@ func (o *availabilityOracle) canKnowOfOutage(g *watchedGroup, h *host) bool {
 	return !o.isCutOffUnknowingly(g.link, holder) && (h == holder || isReported)
 }
 
-// isBehindExtremeLoss reports whether every path of h is cut, or loses so much that TCP stalls. Retransmissions
-// can keep the lease of such a host, but the reports that show another host's majority rarely arrive.
+// isBehindExtremeLoss reports whether every path of h is cut or has stallingLoss, in either direction.
+// Retransmissions can keep the lease of such a host. But a report of another host's majority counts only
+// if it echoes a recent datagram of h, so few reports do.
 func (o *availabilityOracle) isBehindExtremeLoss(h *host) bool {
 	return !slices.ContainsFunc(o.hosts, func(v *host) bool { return v != h && o.faults.passesTCP(h.i, v.i) })
 }

@@ -22,13 +22,21 @@ func TestMissedElection(t *testing.T) {
 			c.blockPair(inTurn[1], inTurn[3])
 			c.run(2 * time.Second)
 			powerCut.begin(c, old)
-			c.run(2 * time.Second)
-			before := c.leaderTerm()
+			c.await("the first survivor to lead", takeoverBound, func() bool { return c.leader() == successor })
+			c.run(2 * time.Second) // a campaign of the deaf voter may be under way
+			before := c.awaitLeaderTerm()
 			c.run(time.Minute)
-			if got := c.leaderTerm() - before; got > 2 {
-				c.fail("the term rose by %d within a minute, want at most two handovers", got)
+			if after := c.awaitLeaderTerm(); after > before+2 {
+				c.fail("the term rose from %d to %d within a minute, want at most two handovers", before, after)
 			}
 			c.killAll()
 		})
 	}
+}
+
+// awaitLeaderTerm waits for a leader, and returns its term.
+func (c *testCluster) awaitLeaderTerm() uint64 {
+	c.t.Helper()
+	c.await("a leader", takeoverBound, func() bool { return c.leader() != nil })
+	return c.leaderTerm()
 }

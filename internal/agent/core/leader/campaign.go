@@ -25,12 +25,18 @@ func (c *Controller) MaybeCampaign() {
 	c.shared.Emit(core.Campaign{Term: c.shared.Leader.Term})
 }
 
-// hasMissedElection reports whether a reachable voter knows a later leader than this node does. This
-// node cannot tell whether that leader is lost, so it leaves the campaign to that voter. A witness
-// does not count, because it campaigns late or never.
+// hasMissedElection reports whether another voter knows a later leader than this node does. This node
+// cannot tell whether that leader is lost, so it leaves the campaign to that voter.
 func (c *Controller) hasMissedElection() bool {
 	s := c.shared
 	return slices.ContainsFunc(s.VoterLog.Last.Voters, func(id fsm.InstanceID) bool {
-		return s.Peer(id).LeaderTerm > s.Leader.Term && !s.IsWitness(id) && s.ReceivesFrom(id)
+		return s.Peer(id).LeaderTerm > s.Leader.Term && c.canRelyOnCampaign(id)
 	})
+}
+
+// canRelyOnCampaign reports whether a voter would replace its leader promptly. A witness campaigns late
+// or never. The last leader that this node knows may have been elected again, and does not replace itself.
+func (c *Controller) canRelyOnCampaign(id fsm.InstanceID) bool {
+	s := c.shared
+	return id != s.Leader.ID && s.ReceivesFrom(id) && !s.IsWitness(id) && !s.Peer(id).Health.Stopping
 }
