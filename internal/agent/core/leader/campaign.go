@@ -12,7 +12,10 @@ func (c *Controller) MaybeCampaign() {
 	c.CampaignAt = 0
 	at, ok := c.shared.Detector.NextCampaign(c.shared.Now, c.shared.Leader.ID, c.shared.VoterLog.Last,
 		c.shared.IsWitness, c.lastCampaign)
-	if !ok || c.shared.Stopping || c.shared.IsSelfRemoved() || c.hasMissedElection() {
+	if !ok || c.shared.Stopping || c.shared.IsSelfRemoved() {
+		return
+	}
+	if c.hasMissedElection() || c.isRetryHopeless() {
 		return
 	}
 	if c.shared.Now < at {
@@ -20,6 +23,7 @@ func (c *Controller) MaybeCampaign() {
 		return
 	}
 	c.lastCampaign = c.shared.Now
+	c.campaignedAgainst = c.shared.Leader.Term
 	c.shared.Log(core.Info, "starting an election: a majority cannot reach the leader",
 		"leader", c.shared.NodeName(c.shared.Leader.ID))
 	c.shared.Emit(core.Campaign{Term: c.shared.Leader.Term})
@@ -39,4 +43,13 @@ func (c *Controller) hasMissedElection() bool {
 func (c *Controller) canRelyOnCampaign(id fsm.InstanceID) bool {
 	s := c.shared
 	return id != s.Leader.ID && s.ReceivesFrom(id) && !s.IsWitness(id) && !s.Peer(id).Health.Stopping
+}
+
+// isRetryHopeless reports whether this node has already campaigned against the leader, and every majority
+// includes a voter that has applied more entries. Each retry would only make the voters store another term.
+// The first campaign is always made, because this node may have stored those entries without applying them.
+func (c *Controller) isRetryHopeless() bool {
+	s := c.shared
+	wouldVote := func(id fsm.InstanceID) bool { return id == s.Self.ID || s.ReceivesFrom(id) && !s.HasAppliedMore(id) }
+	return c.campaignedAgainst == s.Leader.Term && !s.VoterLog.Last.MajorityMatches(wouldVote)
 }

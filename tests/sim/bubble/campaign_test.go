@@ -40,3 +40,23 @@ func (c *testCluster) awaitLeaderTerm() uint64 {
 	c.await("a leader", takeoverBound, func() bool { return c.leader() != nil })
 	return c.leaderTerm()
 }
+
+// TestStaleHostStopsCampaigning checks that a host that lacks an entry of the shared witness does not keep
+// raising the term after the leader's death, and that the cluster recovers when the leader returns.
+func TestStaleHostStopsCampaigning(t *testing.T) {
+	forEachPair(t, func(c *testCluster, _ *sharedWitness) {
+		c.form()
+		leader, stale := c.hosts[0], c.hosts[1]
+		c.prepare(leader)
+		c.blockPair(leader, stale)
+		c.commitEntry(leader)
+		c.run(time.Second)
+		powerCut.begin(c, leader)
+		c.run(5 * time.Second)
+		c.wantIdle(time.Minute)
+
+		c.net.healAll()
+		powerCut.end(c, leader)
+		c.settle(settleBound)
+	})
+}
