@@ -319,7 +319,7 @@ func (fd *FailureDetector) reportIsRecent(now Instant, voter fsm.InstanceID) boo
 // The timeout is slightly shorter than the leader's lease, so that a new leader is in place when
 // the groups may move. A change of leader does not by itself move any group.
 func (fd *FailureDetector) leaderTimeout(leader fsm.InstanceID) time.Duration {
-	return fd.SilenceTimeout(leader) - fd.campaignLeadTime(leader)
+	return protocol.LeaderTimeout(fd.SilenceTimeout(leader), CampaignHeadStart)
 }
 
 func (fd *FailureDetector) campaignLeadTime(leader fsm.InstanceID) time.Duration {

@@ -93,14 +93,10 @@ func (n *Node) isCampaignDue() bool {
 		return false
 	}
 	lease := n.cfg.Lease
-	from := max(leaderTimeout(lease)-election.CampaignStagger, lease/2) // a shorter silence is normal
+	firstTurn := protocol.LeaderTimeout(lease, election.CampaignHeadStart)
+	from := max(firstTurn-election.CampaignStagger, lease/2) // a shorter silence is normal
 	silence := n.peer(serverID(leader)).sinceRenewal()
 	return from <= silence && silence < lease+election.CampaignStagger
-}
-
-// leaderTimeout returns how long a leader's renewals must have stopped before the first voter campaigns.
-func leaderTimeout(lease time.Duration) time.Duration {
-	return lease - protocol.CampaignLeadTime(lease, election.CampaignHeadStart)
 }
 
 // withholdsPreVote reports whether Raft's own timer must not start an election now. If the running

@@ -10,3 +10,9 @@ func OverdueAfter(interval time.Duration) time.Duration { return interval * 5 / 
 // campaign. The result is at most limit, and at most a fifth of the lease, so that a few lost
 // renewals do not start an election.
 func CampaignLeadTime(lease, limit time.Duration) time.Duration { return min(lease/5, limit) }
+
+// LeaderTimeout returns how long a leader's renewals must have stopped before the first voter
+// campaigns. limit is as for CampaignLeadTime.
+func LeaderTimeout(lease, limit time.Duration) time.Duration {
+	return lease - CampaignLeadTime(lease, limit)
+}
