@@ -154,7 +154,8 @@ func (c *testCluster) wantIdle(d time.Duration) {
 	before := c.raftPositions()
 	c.run(d)
 	if after := c.raftPositions(); !slices.Equal(before, after) {
-		c.fail("within %v the settled cluster went from %+v to %+v, want no elections and no log entries", d, before, after)
+		c.fail("within %v the settled hosts %v went from %+v to %+v, want no elections and no log entries",
+			d, slicesx.Map(c.runningHosts(), (*host).name), before, after)
 	}
 }
 

@@ -29,8 +29,8 @@ func (c *Controller) MaybeCampaign() {
 	c.shared.Emit(core.Campaign{Term: c.shared.Leader.Term})
 }
 
-// hasMissedElection reports whether another voter knows a later leader than this node does. This node
-// cannot tell whether that leader is lost, so it leaves the campaign to that voter.
+// hasMissedElection reports whether another voter knows a leader of a later Raft term than this node does.
+// This node cannot detect a failure of that leader, so it leaves any election to that voter.
 func (c *Controller) hasMissedElection() bool {
 	s := c.shared
 	return slices.ContainsFunc(s.VoterLog.Last.Voters, func(id fsm.InstanceID) bool {
