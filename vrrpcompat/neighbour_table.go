@@ -99,7 +99,7 @@ func (n *Neighbour) IsActive(now election.Instant) bool {
 		return n.Priority != PriorityRelease && idle < n.Version.DownInterval(1, n.Interval)
 	case ProtocolCARP:
 		interval := time.Duration(n.CARP.AdvBase)*time.Second + time.Duration(n.CARP.AdvSkew)*time.Second/256
-		return idle < downAdverts*interval
+		return idle < DownAdverts*interval
 	}
 	return false
 }

@@ -10,8 +10,8 @@ func SkewTime(p Priority, active Centis) time.Duration {
 	return (shares + 128) / 256
 }
 
-// downAdverts is the number of consecutive adverts that a backup must miss before it takes over.
-const downAdverts = 3
+// DownAdverts is the number of consecutive adverts that a backup must miss before it takes over.
+const DownAdverts = 3
 
 // Skew returns the skew time for the version. In version 2 it is a fraction of one second,
 // regardless of the interval (RFC 3768, section 6.1).
@@ -28,7 +28,7 @@ func (v Version) Skew(p Priority, active Centis) time.Duration {
 // the backup's own (RFC 9568, section 6.1). In version 2 it is the Master_Down_Interval, and all
 // routers use the same interval (RFC 3768, section 6.1).
 func (v Version) DownInterval(p Priority, active Centis) time.Duration {
-	return downAdverts*active.Duration() + v.Skew(p, active)
+	return DownAdverts*active.Duration() + v.Skew(p, active)
 }
 
 // EarliestTakeover returns the minimum time between the failure of the Active router and a takeover

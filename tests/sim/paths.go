@@ -6,7 +6,6 @@ import (
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/internal/agent/core"
-	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/paths/pathstate"
 )
 
@@ -46,7 +45,7 @@ func (p *process) startPaths() {
 	if !p.hasSecondNetwork() {
 		return
 	}
-	p.paths.networks = pathstate.NewNetworks(p.node.ID, config.DefaultRenew(p.lease))
+	p.paths.networks = pathstate.NewNetworks(p.node.ID, p.w.env.renewInterval(p.lease))
 	var located core.NetworksLocated
 	for _, path := range pathstate.Both {
 		located.Links[path].Name = cmp.Or(p.w.env.Networks.linkOf(path), path.String())
@@ -89,7 +88,7 @@ func (p *process) tickPaths() {
 	voters := p.raftState.voters.Last
 	p.postReach(p.paths.networks.Tick(p.clock(), voters))
 	for _, o := range p.w.hosts {
-		sparse := pathstate.IsSparse(config.DefaultRenew(p.lease), voters, p.node.ID, o.node.ID)
+		sparse := pathstate.IsSparse(p.w.env.renewInterval(p.lease), voters, p.node.ID, o.node.ID)
 		p.handlePathEvent(o, func(peer *pathstate.Peer, now election.Instant) pathstate.Actions {
 			return peer.Tick(now, sparse)
 		})

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/config"
 )
 
 // A deadlineBasis records the conditions under which a host last changed the deadline of a VIP.
@@ -44,7 +43,7 @@ func (w *World) recordDeadlineBasis(h *host, a int) {
 		if g.OnQuorumLoss != fsm.QuorumLossHold || !slices.Contains(g.Addrs(), Addresses[a].Addr()) {
 			continue
 		}
-		window := time.Duration(float64(config.DefaultRenew(h.lease)*5/4)*0.99) - 2*time.Millisecond
+		window := time.Duration(float64(h.w.env.renewInterval(h.lease)*5/4)*0.99) - 2*time.Millisecond
 		reachable := 0
 		voters := w.raft.Voters(h.i).Last
 		for _, o := range w.hosts {

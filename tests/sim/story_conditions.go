@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/quorate/quorate/election"
-	"github.com/quorate/quorate/internal/config"
 )
 
 // storyConditions holds the conditions for `when`, `expect` and `refute`. The arguments are written
@@ -16,6 +15,8 @@ var storyConditions = map[string]func(s *Story, a storyArgs) bool{
 	"nobody": func(s *Story, a storyArgs) bool { return s.Holder(a.address(0)) == nil },
 	// H A: the fence is open or within the grace period.
 	"open": func(_ *Story, a storyArgs) bool { return a.host(0).canAnswer(a.address(1)) },
+	// H A: a backup router that has received the host's last advert for the VIP has timed out.
+	"timed-out": func(s *Story, a storyArgs) bool { return s.now >= a.host(0).backupTakesOverAt[a.address(1)] },
 	// H A: the VIP is configured, regardless of the fence.
 	"there":  func(_ *Story, a storyArgs) bool { return a.host(0).hasAddress(a.address(1)) },
 	"leads":  func(s *Story, a storyArgs) bool { return s.leader() == a.host(0) },             // H
@@ -67,6 +68,6 @@ func storyReady(s *Story, a storyArgs) bool {
 	h := a.host(0)
 	return h.isRunning() && slices.ContainsFunc(s.net.interceptor.last, func(p packet) bool {
 		r, ok := p.message.(election.Renewal)
-		return ok && p.from == h && r.Health.VoterReady && h.clock().Sub(r.Stamp.At) <= config.DefaultRenew(h.lease)
+		return ok && p.from == h && r.Health.VoterReady && h.clock().Sub(r.Stamp.At) <= s.env.renewInterval(h.lease)
 	})
 }

@@ -379,6 +379,16 @@ var mutants = []mutant{
 		test: "./tests/sim TestStories/keepalived-at-a-members-address",
 	},
 	{
+		rule: "advertise-before-extending",
+		body: `return false`,
+		test: "./tests/sim TestStories/hung-owner-beside-a-backup-router",
+	},
+	{
+		rule: "listen-after-missed-adverts",
+		body: ``,
+		test: "./tests/sim TestStories/carrier-returns-beside-a-router",
+	},
+	{
 		rule: "companion-yields-with-advertiser",
 		body: `return nil, ""`,
 		test: "./tests/sim TestStories/companion-yields-with-its-group",

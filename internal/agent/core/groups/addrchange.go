@@ -148,7 +148,7 @@ func (c *addressChange) planJoin(oldRouters []*vrouter.VRouter) {
 	for _, vr := range c.vrrp.Routers {
 		sameRouter := func(old *vrouter.VRouter) bool { return old.Link == vr.Link && old.Family == vr.Family }
 		if !slices.ContainsFunc(oldRouters, sameRouter) {
-			j.listenUntil = c.shared.Now.Add(vrouter.ListenDuration(c.def.VRRP.Interval))
+			j.listenUntil = c.shared.Now.Add(vrouter.NextAdvertWait(c.def.VRRP.Interval))
 		}
 	}
 	// Drop pending addresses that are outdated, for example because they now belong on another

@@ -19,7 +19,7 @@ func newOwnerWithAdvertLink(t *testing.T) *coretest.SingleNode {
 	t.Helper()
 	s := newCompanionOwner(t, func(web, _ *fsm.Group) { web.VRRP.Interface = "eth1" }, "web")
 	s.Step(core.SourceChanged{Link: "eth1", Family: vrrpcompat.IPv4, Addr: netip.MustParseAddr("10.1.0.1")})
-	s.Advance(2 * time.Second)
+	s.Advance(coretest.FirstTakeover)
 	wantWebState(t, s, "without an external router", nodestatus.GroupActive)
 	return s
 }
@@ -51,7 +51,7 @@ func TestAdvertLinkWithoutCarrier(t *testing.T) {
 		t.Errorf("problem = %q, want it to contain %q", got, want)
 	}
 	s.Step(core.LinkChanged{Name: "eth1", OK: true})
-	s.Advance(2 * time.Second)
+	s.Advance(coretest.FirstTakeover)
 	wantWebState(t, s, "after the carrier has returned", nodestatus.GroupActive)
 }
 

@@ -15,13 +15,14 @@ func (g *group) announceView() announce.View {
 	advert := g.resolved.vrrpSettings()
 	advert.Priority = uint8(g.vrrp.advertPriority())
 	return announce.View{
-		Shared: g.shared,
-		Pacer:  &g.groups.pace,
-		Def:    g.def,
-		Advert: advert,
-		Bound:  g.installed.bound,
-		Cutoff: core.SendCutoff(g.lifecycle.deadline),
-		Group:  g,
+		Shared:   g.shared,
+		Pacer:    &g.groups.pace,
+		Def:      g.def,
+		Advert:   advert,
+		Bound:    g.installed.bound,
+		Deadline: g.lifecycle.deadline,
+		Cutoff:   core.SendCutoff(g.lifecycle.deadline),
+		Group:    g,
 	}
 }
 

@@ -172,9 +172,8 @@ func (b *serviceBackoff) addStatus(out *healthSummary) {
 // ownerReport returns the report of another node that has the group and, as far as this node can tell,
 // has had no failure of the service.
 func (b *serviceBackoff) ownerReport() (_ core.GroupReport, ok bool) {
-	a := b.assignment()
-	r := b.shared.Peer(a.Owner).Groups[b.name]
-	if b.isOwner() || !r.RequestsLease() || !b.shared.ReceivesFrom(a.Owner) {
+	r, ok := b.peerOwnerReport()
+	if !ok {
 		return r, false
 	}
 	// An owner reports a trend only if nothing but its ordinary health checks fails.

@@ -78,7 +78,7 @@ func advanceOutranked(s *coretest.SingleNode, seconds int) {
 func newActiveCompanion(t *testing.T) *coretest.SingleNode {
 	t.Helper()
 	s := newCompanionOwner(t, nil, "web", companionName)
-	s.Advance(3 * time.Second)
+	s.Advance(coretest.FirstTakeover)
 	wantCompanionState(t, s, "without an external router", nodestatus.GroupActive)
 	return s
 }
@@ -163,7 +163,7 @@ func TestCompanionOfAdvertiserWithoutAdverts(t *testing.T) {
 		},
 	} {
 		s := newCompanionOwner(t, tt.change, "web", companionName)
-		s.Advance(3 * time.Second)
+		s.Advance(coretest.FirstTakeover)
 		wantCompanionState(t, s, "without an external router", nodestatus.GroupActive)
 		s.InUse = companionVIP
 		tt.fault(s)
@@ -179,7 +179,7 @@ func TestCompanionOfAdvertiserWithoutAdverts(t *testing.T) {
 // Without the lease, the host that claims a VIP can be another node of the cluster.
 func TestCompanionIgnoresClaimsWithoutLease(t *testing.T) {
 	s := newCompanionOwner(t, nil, "web")
-	s.Advance(2 * time.Second)
+	s.Advance(coretest.FirstTakeover)
 	s.InUse = companionVIP
 	advanceOutranked(s, 3)
 	claimCompanionVIP(s)
@@ -191,7 +191,7 @@ func TestCompanionIgnoresClaimsWithoutLease(t *testing.T) {
 
 func TestCompanionProbesLongAfterAdvert(t *testing.T) {
 	s := newCompanionOwner(t, nil, "web")
-	s.Advance(2 * time.Second)
+	s.Advance(coretest.FirstTakeover)
 	advanceOutranked(s, 1)
 	s.Advance(10 * time.Second)
 	s.InUse = companionVIP
@@ -227,7 +227,7 @@ func TestCompanionOfActiveGroup(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			s := newCompanionOwner(t, tt.change, tt.owned...)
-			s.Advance(2 * time.Second)
+			s.Advance(coretest.FirstTakeover)
 			wantCompanionState(t, s, "without an external router", nodestatus.GroupActive)
 			s.ReceiveAdvert(keepalivedAddr, tt.priority)
 			s.Advance(5 * time.Millisecond)

@@ -50,6 +50,14 @@ func (e *groupEnv) isOwner() bool {
 	return e.shared.State.Assignments[e.def.Name].Owner == e.shared.Self.ID
 }
 
+// peerOwnerReport returns what the group's owner reports about it. It returns false unless the owner is
+// another node, is reachable, and requests the lease.
+func (e *groupEnv) peerOwnerReport() (_ core.GroupReport, ok bool) {
+	owner := e.assignment().Owner
+	r := e.shared.Peer(owner).Groups[e.name]
+	return r, !e.isOwner() && r.RequestsLease() && e.shared.ReceivesFrom(owner)
+}
+
 // mayInherit reports whether the host might still be serving the group under the lease of the
 // daemon's previous run.
 func (e *groupEnv) mayInherit() bool { return e.groups.PreviousRun.MayInherit(*e.def) }

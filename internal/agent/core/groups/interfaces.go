@@ -36,6 +36,9 @@ func (gs *Groups) onLinkChange(ev core.LinkChanged) {
 	}
 	gs.updateRouters()
 	for _, g := range gs.table.all() {
+		if wasDown && ev.OK && g.vrrp.ListensOn(ev.Name) {
+			g.listenAgain()
+		}
 		if !g.resolved.known || g.resolved.usesLink(ev.Name) {
 			g.resolved.request()
 		}

@@ -27,7 +27,6 @@ type groupRouters struct {
 // discardRouters forgets the virtual routers, until the group's interfaces are known again.
 func (r *groupRouters) discardRouters() {
 	r.Routers = nil
-	r.ListenUntil = 0
 	r.ScheduleTick(0)
 }
 
@@ -142,10 +141,10 @@ func (gs *Groups) RefreshClusterAdvertSources() {
 
 // wakeWhenUnblocked schedules the group for when time alone can end the block that blockReason names.
 func (r *groupRouters) wakeWhenUnblocked() {
-	r.wakeIfFuture(r.ListenUntil)
+	r.wakeIfFuture(r.ListenUntil())
 	r.wakeIfFuture(r.BackoffUntil)
 	for _, a := range r.advertisers {
-		r.wakeIfFuture(a.ListenUntil)
+		r.wakeIfFuture(a.ListenUntil())
 		r.wakeIfFuture(a.ExternalActiveUntil())
 	}
 }

@@ -25,7 +25,7 @@ func (v View) newGate(vr, prev *VRouter) (*vrrpcompat.YieldGate, error) {
 	}
 	if prev != nil {
 		if _, outranked := prev.Gate.Outranked(); outranked {
-			cfg.Listen = ListenDuration(v.Def.VRRP.Interval)
+			cfg.Listen = NextAdvertWait(v.Def.VRRP.Interval)
 		}
 	}
 	return vrrpcompat.NewYieldGate(v.Shared.Now, cfg)

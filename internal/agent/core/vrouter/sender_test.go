@@ -126,7 +126,7 @@ func TestAdvertFromMemberAddress(t *testing.T) {
 func TestOwnAdvertIsRetracted(t *testing.T) {
 	s := newStartingOwner(t, fsm.OutrankedYield)
 	peerGetsGroup(s)
-	s.Advance(2 * time.Second)
+	s.Advance(coretest.FirstTakeover)
 	s.ReceiveAdvert(s.Other.Address.Addr(), 255)
 	if !isOutranked(s) {
 		t.Fatal("setup: an advert with an unknown priority does not outrank the node, want it to")

@@ -24,12 +24,10 @@ type Set struct {
 	Cause    vrrpcompat.Cause // cause of the last state change of a Router
 	builtFor fsm.Group        // group definition from which Routers was built
 	running  bool             // the Routers are started
-	// ListenUntil ends the period in which this node listens for an external router that is already
-	// Active; it is zero while no adverts can be received. BackoffUntil ends the period in which
-	// the group stays Backup after losing a priority tie.
-	ListenUntil, BackoffUntil election.Instant
-	ExternalAdvertAt          election.Instant // when an external router last advertised, or zero
-	loggedNoSource            bool             // the state that LogNoSourceChange last logged
+	// BackoffUntil ends the period in which the group stays Backup after losing a priority tie.
+	BackoffUntil     election.Instant
+	ExternalAdvertAt election.Instant // when an external router last advertised, or zero
+	loggedNoSource   bool             // the state that LogNoSourceChange last logged
 }
 
 // A View combines a Set with the node and group state that its virtual routers depend on.
@@ -94,6 +92,7 @@ func (v View) Configure(settings fsm.VRRP, addrs []vipctl.Address) {
 		}
 		if prev != nil {
 			vr.externalRecord = prev.externalRecord
+			vr.listenUntil = prev.listenUntil
 		}
 		if err = v.initRouter(vr, prev); err != nil {
 			break
@@ -146,7 +145,7 @@ func (v View) syncSources(vr *VRouter) {
 		}
 		path := advertPath{vr.Link, vr.Family, peer}
 		if _, noSource := v.Ports.noSourceSince[path]; noSource {
-			v.startListening() // a host that cannot send adverts can still receive them
+			v.startListening(vr) // a host that cannot send adverts can still receive them
 		}
 		if a, ok := v.Ports.sources[path]; ok {
 			source[peer] = a
@@ -160,16 +159,8 @@ func (v View) syncSources(vr *VRouter) {
 		v.deliver(vr, vrrpcompat.LinkDown{})
 		return
 	}
-	v.startListening()
+	v.startListening(vr)
 	v.deliver(vr, vrrpcompat.LinkUp{Source: vr.PrimarySource()})
-}
-
-// startListening starts the period of listening for an external router that is already Active. No
-// adverts could be received before this call.
-func (v View) startListening() {
-	if v.ListenUntil == 0 {
-		v.ListenUntil = v.Shared.Now.Add(ListenDuration(v.Def.VRRP.Interval))
-	}
 }
 
 // HandleAdvert processes an advert from another host. It ignores the adverts of the cluster's own
@@ -191,6 +182,9 @@ func (v View) HandleAdvert(ev core.AdvertReceived) {
 		v.Ports.ClusterSources.recordExternal(v.Shared, advert.From)
 		wasSilent := !vr.wasJustActive(v.Shared.Now)
 		vr.recordExternalAdvert(v.Shared.Now, advert)
+		if advert.Priority == vrrpcompat.PriorityRelease {
+			v.shortenListening(vr)
+		}
 		if wasSilent && advert.Priority != vrrpcompat.PriorityRelease {
 			vr.ExternalSeen = true
 			v.OnExternalAdvert(vr.Addrs)
@@ -289,7 +283,7 @@ func (v View) BlockReason(free bool) string {
 		// The group no longer uses VRRP. Any leftover virtual routers are dropped once its
 		// interfaces are resolved.
 		return ""
-	case !free && v.Shared.Now < v.ListenUntil:
+	case !free && v.Shared.Now < v.ListenUntil():
 		// An external router may hold the VIPs, since no cluster node was seen to hold them.
 		return "listening"
 	case slices.ContainsFunc(v.Routers, func(vr *VRouter) bool { return !vr.Gate.Allows() }):

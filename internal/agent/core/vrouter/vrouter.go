@@ -5,7 +5,6 @@ package vrouter
 
 import (
 	"net/netip"
-	"time"
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/internal/agent/core"
@@ -28,6 +27,9 @@ type VRouter struct {
 	Peers  []netip.Addr
 	Source map[netip.Addr]netip.Addr // advert source address by peer; empty if none can be sent
 	externalRecord
+	// listenUntil ends the period in which this node listens for an external router that is already
+	// Active. It is zero until adverts can be received.
+	listenUntil      election.Instant
 	ConflictingOwner netip.Addr // another router that also claims priority 255
 }
 
@@ -85,16 +87,6 @@ func (vr *VRouter) NextWakeup() (at election.Instant) {
 		return 0
 	}
 	return at
-}
-
-// maxListenTime limits how long a node listens for external routers before it serves a group that
-// no node of the cluster has held.
-const maxListenTime = 3 * time.Second
-
-// ListenDuration returns how long a node listens before it takes a VIP that this cluster may never
-// have held. If another router is already Active, one of its adverts arrives in that time.
-func ListenDuration(interval time.Duration) time.Duration {
-	return min(interval+interval/10, maxListenTime)
 }
 
 // PrimarySource returns the source address shown in the status: that for the first peer that has

@@ -1,0 +1,60 @@
+package vrouter
+
+import (
+	"slices"
+	"time"
+
+	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/vrrpcompat"
+)
+
+// A node of a cluster that may have missed adverts listens before it takes VIPs that an external router
+// may hold. It waits as long as a VRRP backup would, which allows for lost adverts and for a switch port
+// that does not forward at once.
+
+// ListenUntil returns when the last of the virtual routers stops listening.
+func (s *Set) ListenUntil() (until election.Instant) {
+	for _, vr := range s.Routers {
+		until = max(until, vr.listenUntil)
+	}
+	return until
+}
+
+// ListensOn reports whether any of the virtual routers receives its adverts on the interface.
+func (s *Set) ListensOn(link string) bool {
+	return slices.ContainsFunc(s.Routers, func(vr *VRouter) bool { return vr.Link == link })
+}
+
+// RestartListening makes all virtual routers listen for their whole duration again.
+func (v View) RestartListening() {
+	for _, vr := range v.Routers {
+		vr.listenUntil = 0
+		v.startListening(vr)
+	}
+}
+
+// startListening is called when vr can receive adverts. Only the first call has an effect.
+func (v View) startListening(vr *VRouter) {
+	if vr.listenUntil == 0 {
+		downInterval := vr.Version.DownInterval(vrrpcompat.Priority(v.Def.VRRP.Priority), vr.Interval)
+		vr.listenUntil = v.Shared.Now.Add(downInterval)
+	}
+}
+
+// shortenListening is called when an external router has resigned. A backup then waits only for its skew
+// time (RFC 9568, section 6.4.2).
+func (v View) shortenListening(vr *VRouter) {
+	skew := vr.Version.Skew(vrrpcompat.Priority(v.Def.VRRP.Priority), vr.Interval)
+	vr.listenUntil = min(vr.listenUntil, v.Shared.Now.Add(skew))
+	v.MarkDirty()
+}
+
+// maxNextAdvertWait limits NextAdvertWait.
+const maxNextAdvertWait = 3 * time.Second
+
+// NextAdvertWait returns the time in which the next advert of an Active router arrives. A node listens
+// only this long if it needs an advert because the configuration has changed, rather than because it may
+// have missed some.
+func NextAdvertWait(interval time.Duration) time.Duration {
+	return min(interval+interval/10, maxNextAdvertWait)
+}
