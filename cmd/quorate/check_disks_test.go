@@ -14,8 +14,8 @@ import (
 // TestCheckDisks checks that the daemon's sync times change the worst case, but never the verdict.
 func TestCheckDisks(t *testing.T) {
 	const (
-		// An external backup would take over sooner than the worst case on slow disks.
-		tightInterval = "vips: {web: {addresses: [10.0.0.200/24], vrrp: {id: 51, interval: 430ms}}}\n"
+		// The shortest interval for the default lease.
+		tightInterval = "vips: {web: {addresses: [10.0.0.200/24], vrrp: {id: 51, interval: 90ms}}}\n"
 		assumed       = "time 857.6 ms\nthat time assumes that the voters' disks sync in under 1 ms; " +
 			"each millisecond adds 43 ms\nif several faults coincide, a failover can take 9.11 s"
 	)

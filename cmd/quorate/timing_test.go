@@ -25,7 +25,7 @@ func timingDocument() fsm.Document {
 		{
 			Name:     "fast",
 			Announce: fsm.AnnounceConfig{Repeat: 1},
-			VRRP:     fsm.VRRP{ID: 52, Version: 3, Priority: 254, Interval: 100 * time.Millisecond},
+			VRRP:     fsm.VRRP{ID: 52, Version: 3, Priority: 254, Interval: 50 * time.Millisecond},
 		},
 		{Name: "mail", Announce: fsm.AnnounceConfig{Repeat: 2, Refresh: time.Minute}},
 	}}

@@ -270,8 +270,8 @@ vips:
       # default 100), or a mapping from node names to priorities. (1 to 254; default: 254)
       priority: 254
       # The interval between adverts. (10ms to 4m15s; a multiple of 10ms up to 40.95s, or whole
-      # seconds with version 2; long enough that no external backup takes over during quorate's
-      # slowest failover (only a warning with version 2); default: 1s)
+      # seconds with version 2; a warning if three intervals are shorter than the lease, plus 1.5s
+      # with fence: lifetime; default: 1s)
       interval: 1s
       # The checksum variant for version 3 over IPv4: learned from the other routers, with the
       # pseudo-header as in keepalived, or without it as in RFC 9568, section 5.2.8. auto starts

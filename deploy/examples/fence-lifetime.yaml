@@ -15,4 +15,4 @@ vips:
     interface: eth0
     vrrp:
       id: 51
-      interval: 3s         # external backups must wait longer than a failover, up to 5.2 s with this lease
+      interval: 3s         # at least 1.5 s: three intervals must cover the lease plus 1.5 s

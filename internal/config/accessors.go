@@ -157,25 +157,19 @@ func DefaultRenew(lease time.Duration) time.Duration { return lease / renewalsPe
 
 const renewalsPerLease = 4
 
-// LeaseForPause returns the lease that outlasts a pause of the owner, and whether a file can set
-// it. The pause may begin just before a renewal, when one renewal interval of the lease has passed.
-func LeaseForPause(pause time.Duration) (lease time.Duration, ok bool) {
-	lease = max(pause*renewalsPerLease/(renewalsPerLease-1), minLease)
-	return lease, lease <= maxLease
+// AdvisedRenew returns the renewal interval that import and init write for a lease. It does not
+// grow beyond maxAdvisedRenew, because an owner survives only a pause of lease minus renew.
+func AdvisedRenew(lease time.Duration) time.Duration {
+	return min(DefaultRenew(lease), maxAdvisedRenew)
 }
+
+const maxAdvisedRenew = 250 * time.Millisecond
 
 // The limits of keep_connections_on_failover.
 const (
 	minKeepOnFailover = time.Second
 	maxKeepOnFailover = time.Minute
 )
-
-// KeepOnFailoverForPause returns the keep_connections_on_failover with which connections survive a
-// pause of the owner, and whether a file can set it.
-func KeepOnFailoverForPause(pause time.Duration) (keep time.Duration, ok bool) {
-	keep = max(pause, minKeepOnFailover)
-	return keep, keep <= maxKeepOnFailover
-}
 
 // defaultPreempt disables preemption in a cluster, because a group with a healthy owner should not
 // move. With election: vrrp, preemption is enabled by default (RFC 9568, section 6.1).

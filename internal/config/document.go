@@ -8,7 +8,6 @@ import (
 	"net/netip"
 	"net/url"
 	"slices"
-	"time"
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config/values"
@@ -112,8 +111,8 @@ func (c *Config) ErrorFor(p Problem) *Error {
 // ParseDocument parses the cluster configuration from a complete configuration file, or from a file
 // that contains only vips, checks and hooks. It also validates the lease and fence keys, because
 // they determine MaxHold. It ignores the other node-local keys. It does not verify that the advert
-// interval leaves enough time for a failover: that depends on each node's lease and is left to
-// CheckDocument.
+// interval is long enough: that depends on each node's lease and is left to
+// AdvertIntervalWarnings.
 //
 // The name is used only in messages. The returned error wraps one *Error per problem. The revision
 // of the result is zero.
@@ -295,11 +294,7 @@ func groupWarnings(g fsm.Group) []Problem {
 
 // CheckDocument validates a cluster configuration against the network interfaces and the local
 // configuration, cfg, of a member that may own its groups. It is a pure function.
-//
-// The worstFailover argument is the longest failover time for this node's lease (see
-// WorstFailover). It is used to find advert intervals that would let a VRRP backup outside the
-// cluster claim a group during a failover. Zero disables that check.
-func CheckDocument(cfg *Config, doc fsm.Document, links []Link, worstFailover time.Duration) []Problem {
+func CheckDocument(cfg *Config, doc fsm.Document, links []Link) []Problem {
 	h := &hostChecker{cfg: cfg, links: WithoutVIPs(doc, links), groups: doc.Groups}
 	used := map[virtualRouterKey]string{}
 	for _, g := range doc.Groups {
@@ -316,10 +311,6 @@ func CheckDocument(cfg *Config, doc fsm.Document, links []Link, worstFailover ti
 			h.addCoded(CodeNeedsBPFFence, "vips."+g.Name+".keep_connections_on_failover",
 				"cannot be used on a node with fence: lifetime, which cannot relay connections",
 				"", "remove the key, use fence: bpf, or give this node priority 0")
-		}
-		text, hint := CheckAdvertInterval(g.VRRP, worstFailover)
-		if worstFailover > 0 && g.VRRP.Version == 3 && text != "" {
-			h.add("vips."+g.Name+".vrrp.interval", text, "", hint)
 		}
 	}
 	return h.problems

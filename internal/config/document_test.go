@@ -342,9 +342,7 @@ checks:
 func TestCheckDocument(t *testing.T) {
 	links := []Link{link("lo", "127.0.0.1/8"), link("eth0", "10.0.0.1/24")}
 	doc := must.Get(ParseDocument("d.yaml",
-		[]byte("vips:\n  web: {addresses: [10.0.0.200/24, 10.9.0.200/24], track_interfaces: [eth1], vrrp: {id: 1, "+
-			"interval: 100ms}}\n"+
-			"  two: {addresses: [10.0.0.201/24], vrrp: {id: 2, version: 2, interval: 1s}}\n")))(t)
+		[]byte("vips:\n  web: {addresses: [10.0.0.200/24, 10.9.0.200/24], track_interfaces: [eth1]}\n")))(t)
 	want := []string{
 		"vips.web.track_interfaces[eth1]: no such interface on this host, got eth1; use one of eth0, or remove it: " +
 			"a missing interface counts as down",
@@ -358,12 +356,8 @@ func TestCheckDocument(t *testing.T) {
 		}
 		return out
 	}
-	if d := cmp.Diff(want, show(CheckDocument(&Config{}, doc, links, 0))); d != "" {
+	if d := cmp.Diff(want, show(CheckDocument(&Config{}, doc, links))); d != "" {
 		t.Errorf("CheckDocument() problems differ (-want +got):\n%s", d)
 	}
-	got := show(CheckDocument(&Config{}, doc, links, WorstFailover(DefaultLease, (&Config{Fence: BPF}).Grace())))
-	const wantInterval = "vips.web.vrrp.interval: with adverts every 100ms, an external backup router takes over"
-	if len(got) != len(want)+1 || !strings.HasPrefix(got[2], wantInterval) {
-		t.Errorf("CheckDocument() with a failover time = %q, want a third problem starting with %q", got, wantInterval)
-	}
+
 }

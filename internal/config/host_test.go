@@ -9,7 +9,6 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/tests/testutil/must"
-	"github.com/quorate/quorate/vrrpcompat"
 )
 
 // link returns an interface with the given addresses. An address with the suffix " left" has a
@@ -276,46 +275,6 @@ func TestCheckHostLoopbackCluster(t *testing.T) {
 	}
 }
 
-// TestCheckAdvertInterval checks for every possible lease that there is a suggested advert
-// interval, that it is accepted, and that no shorter interval is.
-func TestCheckAdvertInterval(t *testing.T) {
-	for lease := 50 * time.Millisecond; lease <= maxLease; lease += 9 * time.Millisecond {
-		for _, fence := range []FenceKind{BPF, Lifetime} {
-			worst := WorstFailover(lease, (&Config{Fence: fence}).Grace())
-			for _, v := range []fsm.VRRP{
-				{ID: 1, Version: 3, Priority: 1},
-				{ID: 1, Version: 3, Priority: 254},
-				{ID: 1, Version: 2, Priority: 254},
-			} {
-				step := 10 * time.Millisecond
-				if v.Version == 2 {
-					step = time.Second
-				}
-				shortest, ok := vrrpcompat.Version(v.Version).ShortestInterval(vrrpcompat.Priority(v.Priority), worst)
-				if !ok {
-					t.Fatalf("lease %s, %+v: ShortestInterval() found no advert interval, want one", lease, v)
-				}
-				v.Interval = shortest.Duration()
-				if !intervalAccepted(v, worst) {
-					t.Fatalf("lease %s: CheckAdvertInterval(%+v) rejects the suggested interval, want it accepted", lease, v)
-				}
-				v.Interval -= step
-				if v.Interval > 0 && intervalAccepted(v, worst) {
-					t.Fatalf("lease %s: CheckAdvertInterval(%+v) accepts less than the suggested interval, want a problem", lease, v)
-				}
-			}
-		}
-	}
-	if !intervalAccepted(fsm.VRRP{}, time.Hour) {
-		t.Error("CheckAdvertInterval(group without VRRP) reports a problem, want none")
-	}
-}
-
-func intervalAccepted(v fsm.VRRP, worst time.Duration) bool {
-	text, hint := CheckAdvertInterval(v, worst)
-	return text == "" && hint == ""
-}
-
 // TestWorstFailover checks the example in docs/maintainers/lease.md, section 4.
 func TestWorstFailover(t *testing.T) {
 	if got, want := WorstFailover(250*time.Millisecond, 5*time.Millisecond), 857550*time.Microsecond; got != want {
@@ -371,7 +330,7 @@ func TestRouteConflictsWithHost(t *testing.T) {
 				tt.group+"\n  db: {addresses: [10.8.0.200/16], interface: eth0}\n"))
 		must.Do(t, err)
 		got := ""
-		for _, p := range CheckDocument(&Config{}, doc, []Link{lo, eth0}, 0) {
+		for _, p := range CheckDocument(&Config{}, doc, []Link{lo, eth0}) {
 			got += locate(p.Path) + ": " + p.String()
 		}
 		if (got == "") != (tt.want == "") || !strings.Contains(got, tt.want) ||

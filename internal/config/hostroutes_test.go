@@ -38,7 +38,7 @@ func TestStaticRouteToSubnet(t *testing.T) {
 			Addresses: []netip.Prefix{netip.MustParsePrefix("10.8.0.200/16")},
 			Routes:    []fsm.Route{r},
 		}}}
-		if got := CheckDocument(&Config{}, doc, links, 0); (len(got) > 0) != tt.wantConflict {
+		if got := CheckDocument(&Config{}, doc, links); (len(got) > 0) != tt.wantConflict {
 			t.Errorf("%s: CheckDocument(route %v) = %v, want a conflict = %t", tt.name, r, got, tt.wantConflict)
 		}
 	}

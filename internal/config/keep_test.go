@@ -19,7 +19,7 @@ func TestKeepOnFailover(t *testing.T) {
 	}
 	aboutKey := func(p Problem) bool { return strings.HasSuffix(p.Path, ".keep_connections_on_failover") }
 	for fence, want := range map[FenceKind]bool{BPF: false, Lifetime: true} {
-		if got := slices.ContainsFunc(CheckDocument(&Config{Fence: fence}, doc, nil, 0), aboutKey); got != want {
+		if got := slices.ContainsFunc(CheckDocument(&Config{Fence: fence}, doc, nil), aboutKey); got != want {
 			t.Errorf("with fence: %v, CheckDocument() rejects keep_connections_on_failover = %v, want %v",
 				fence, got, want)
 		}

@@ -63,8 +63,8 @@ var vrrpKeys = &section{path: "vips.NAME.vrrp", keys: []key{
 		customBounds: true,
 		def:          "1s",
 		aliases:      []string{"advert_int"},
-		constraints: "a multiple of 10ms up to 40.95s, or whole seconds with version 2; long enough that no external " +
-			"backup takes over during quorate's slowest failover (only a warning with version 2)",
+		constraints: "a multiple of 10ms up to 40.95s, or whole seconds with version 2; a warning if three " +
+			"intervals are shorter than the lease, plus 1.5s with fence: lifetime",
 		doc: "the interval between adverts",
 	},
 	{

@@ -33,7 +33,7 @@ func renderFile(c Config, alwaysVIPs bool) []byte {
 	if err == nil {
 		file := r.renderSection(topKeys, reflect.ValueOf(c))
 		if c.Cluster != "" {
-			addApplyComment(file)
+			addComments(file)
 		}
 		err = e.Dump(file)
 	}
@@ -46,14 +46,17 @@ func renderFile(c Config, alwaysVIPs bool) []byte {
 	return b.Bytes()
 }
 
-// addApplyComment adds a comment above the vips key, warning that edits take effect only after
-// quorate apply.
-func addApplyComment(file *yaml.Node) {
+// addComments adds the comments that prevent mistakes when the file of a cluster node is edited.
+func addComments(file *yaml.Node) {
+	keys := map[string]*yaml.Node{}
 	for i := 0; i < len(file.Content); i += 2 { // keys and values alternate
-		if n := file.Content[i]; n.Value == "vips" {
-			n.HeadComment = "# vips, checks and hooks are cluster-wide. After editing them, run `quorate apply FILE`."
-			return
-		}
+		keys[file.Content[i].Value] = file.Content[i]
+	}
+	if lease := keys["lease"]; lease != nil && keys["renew"] != nil {
+		lease.HeadComment = "# Change lease and renew together, on every node. Remove both for the fastest failover."
+	}
+	if vips := keys["vips"]; vips != nil {
+		vips.HeadComment = "# vips, checks and hooks are cluster-wide. After editing them, run `quorate apply FILE`."
 	}
 }
 

@@ -112,24 +112,18 @@ func (c *checker) localPriority(p *value) uint8 {
 	return own
 }
 
-// checkAdvertInterval verifies that VRRP backups outside the cluster wait long enough for a
-// failover to complete. For VRRPv2 it only warns, because all routers must use the same interval
-// and the user may be unable to change it.
+// checkAdvertInterval warns if the advert interval is too short for the lease. That is no error,
+// because there may be no external router, or the user may be unable to change its interval.
 func (c *checker) checkAdvertInterval(v *value, r fsm.VRRP) {
 	interval := v.child("interval")
-	if interval.state == stateInvalid || c.election == ElectVRRP || c.cfg.Lease == 0 {
+	if interval.state == stateInvalid || c.election == ElectVRRP {
 		return
 	}
 	if interval.isAbsent() {
 		interval.pos = v.pos
 	}
-	text, hint := CheckAdvertInterval(r, WorstFailover(c.cfg.Lease, c.cfg.Grace()))
-	switch {
-	case text == "":
-	case r.Version == 2:
+	if text, hint := CheckAdvertInterval(r, c.cfg.ServeTime()); text != "" {
 		c.warn(interval, text, hint)
-	default:
-		c.Add(interval.pos, interval.path, text, "", hint)
 	}
 }
 

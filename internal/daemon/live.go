@@ -3,7 +3,6 @@ package daemon
 import (
 	"errors"
 	"net/netip"
-	"time"
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent"
@@ -79,16 +78,15 @@ func (n *liveNode) linkLocalInterfaces() map[netip.Addr][]string {
 }
 
 // openHost creates the components that change the host and send on the LAN, and adds them to a. The
-// stale state of the previous run must be gone. f is nil without a BPF fence, and maxFailover is
-// zero without a cluster.
-func (n *liveNode) openHost(a *agent.Config, f *fence.Fence, maxFailover time.Duration) error {
+// stale state of the previous run must be gone. f is nil without a BPF fence.
+func (n *liveNode) openHost(a *agent.Config, f *fence.Fence) error {
 	attachFence := attachNoFence
 	if f != nil {
 		attachFence = f.Attach
 	}
 	n.macs = host.NewVMACManager(vmac.Of(n.kernel), n.tag, n.document, attachFence, n.log)
 	n.lan = lanwatch.New(n.kernel, n.document, n.post, n.log)
-	if err := n.openSpeaker(vrrpspeaker.Config{Post: n.post, MaxFailoverTime: maxFailover}); err != nil {
+	if err := n.openSpeaker(vrrpspeaker.Config{Post: n.post, ServeTime: n.cfg.ServeTime()}); err != nil {
 		return err
 	}
 	n.host = host.New(host.Config{

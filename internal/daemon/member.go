@@ -99,7 +99,7 @@ func (n *memberNode) openHostWithBPF(a *agent.Config) error {
 	if err := n.fence.resume(&a.Core); err != nil {
 		return err
 	}
-	if err := n.openHost(a, f, n.membership.maxFailover()); err != nil {
+	if err := n.openHost(a, f); err != nil {
 		return err
 	}
 	a.Fence = notifyingFence{a.Fence, n.fence.blocklistChanged}
@@ -116,7 +116,7 @@ func (n *memberNode) openHostWithLifetimes(a *agent.Config) error {
 	}
 	n.log.Warn("using fence: lifetime. The kernel expires addresses in whole seconds, counted from when it " +
 		"processes the request, so a process that freezes at the wrong moment can cause two owners. See docs/safety.md")
-	return n.openHost(a, nil, n.membership.maxFailover())
+	return n.openHost(a, nil)
 }
 
 // clusterMetricsSource returns metricsSource with the sources of the Raft metrics added.

@@ -102,11 +102,6 @@ func (m *membership) onDocument(doc fsm.Document) {
 	m.node.services.onConfig(doc)
 }
 
-// maxFailover returns the longest time that a failover can take with this node's settings.
-func (m *membership) maxFailover() time.Duration {
-	return config.WorstFailover(m.node.cfg.Lease, m.node.cfg.Grace())
-}
-
 // reloadSecretsTask returns the task that picks up a changed cluster key or certificate.
 func (m *membership) reloadSecretsTask() cluster.Task {
 	return cluster.Task{Name: "key and certificates", Run: m.secrets.ReloadTask(m.node.log)}

@@ -177,7 +177,7 @@ func (n *shadowMember) open() error {
 	if err := n.membership.open(); err != nil {
 		return err
 	}
-	a, err := n.openObserver(vrrpspeaker.Config{Post: n.postExceptAdverts, MaxFailoverTime: n.membership.maxFailover()})
+	a, err := n.openObserver(vrrpspeaker.Config{Post: n.postExceptAdverts, ServeTime: n.cfg.ServeTime()})
 	if err != nil {
 		return err
 	}

@@ -49,7 +49,7 @@ func (n *standaloneNode) open() error {
 	if err := n.cleanUpWithoutFence(); err != nil {
 		return err
 	}
-	if err := n.openHost(&a, nil, 0); err != nil {
+	if err := n.openHost(&a, nil); err != nil {
 		return err
 	}
 	n.newStandaloneAgent(a)

@@ -14,6 +14,13 @@ import (
 // importTexts imports one file per node, and returns the resulting groups and the report.
 func importTexts(t *testing.T, election config.Election, texts ...string) ([]fsm.Group, string) {
 	t.Helper()
+	cfg, report := importConfig(t, election, texts...)
+	return cfg.Document.Groups, report
+}
+
+// importConfig is like importTexts, but returns the whole configuration.
+func importConfig(t *testing.T, election config.Election, texts ...string) (*config.Config, string) {
+	t.Helper()
 	fsys := fstest.MapFS{}
 	var sources []Source
 	for i, text := range texts {
@@ -25,7 +32,7 @@ func importTexts(t *testing.T, election config.Election, texts ...string) ([]fsm
 	res := must.Get(Import(fsys, sources, opt))(t)
 	var report strings.Builder
 	must.Get(res.Report.WriteTo(&report))(t)
-	return must.Get(config.Parse("imported.yaml", res.YAML))(t).Document.Groups, report.String()
+	return must.Get(config.Parse("imported.yaml", res.YAML))(t), report.String()
 }
 
 // instanceOn returns an instance with id 51 on an interface, with further lines in its block.

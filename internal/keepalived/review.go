@@ -5,7 +5,6 @@ import (
 	"io/fs"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
@@ -87,48 +86,4 @@ func weightedChecks(doc fsm.Document) map[string]bool {
 func (g *group) hasWeights(weighted map[string]bool) bool {
 	return slices.ContainsFunc(g.Checks, func(name string) bool { return weighted[name] }) ||
 		slices.ContainsFunc(g.TrackInterfaces, func(track fsm.TrackedInterface) bool { return track.Weight != 0 })
-}
-
-// missedAdverts is the number of advert intervals after which a VRRP backup takes over, apart from
-// the skew time (RFC 9568, section 6.1).
-const missedAdverts = 3
-
-// reportPauseTolerance reports that keepalived rode out pauses of the owner that cause a failover
-// with quorate's default lease. The lease is the same for all groups, so it is derived from the
-// instance with the shortest advert interval.
-func (t *translation) reportPauseTolerance() {
-	instances := make([]*instance, len(t.groups))
-	for i, g := range t.groups {
-		instances[i] = g.origin.first()
-	}
-	in := slices.MinFunc(instances, func(a, b *instance) int { return cmp.Compare(a.Interval, b.Interval) })
-	tolerated := missedAdverts * in.Interval
-	if t.isStandalone() || tolerated < 2*config.DefaultLease {
-		return
-	}
-	advice := "No setting keeps that tolerance"
-	if ways := waysToTolerate(tolerated); len(ways) > 0 {
-		advice = "To keep that tolerance, " + strings.Join(ways, ", or ")
-	}
-	if slices.ContainsFunc(instances, func(o *instance) bool { return o.Interval != in.Interval }) {
-		advice += ". Instances with a longer advert_int tolerated longer pauses"
-	}
-	t.addFinding(cmp.Or(in.byKeyword["advert_int"], in.stmt).pos, Changed, "advert_int",
-		"keepalived tolerated pauses of about %s, for example of a VM, but quorate fails over after %s and resets open "+
-			"connections. %s. See docs/failover.md",
-		config.FormatDuration(tolerated), config.FormatDuration(config.DefaultLease), advice)
-}
-
-// waysToTolerate returns the settings with which connections survive a pause of the owner. It omits
-// a setting whose value would exceed the limit of its key.
-func waysToTolerate(pause time.Duration) (ways []string) {
-	if lease, ok := config.LeaseForPause(pause); ok {
-		ways = append(ways, "set lease: "+config.FormatDuration(lease)+
-			" on every node (slower failover; may need a longer vrrp.interval)")
-	}
-	if keep, ok := config.KeepOnFailoverForPause(pause); ok {
-		ways = append(ways, "set keep_connections_on_failover: "+config.FormatDuration(keep)+
-			" on the group (never for a database primary)")
-	}
-	return ways
 }

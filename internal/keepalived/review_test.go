@@ -76,17 +76,6 @@ func TestReview(t *testing.T) {
 		{script: plain + "\nweight -60", instance: "nopreempt", want: "do not move a VIP under nopreempt"},
 		{election: config.ElectVRRP, script: plain + "\nweight 2", want: "the next node has at most 102"},
 		{election: config.ElectVRRP, script: plain + "\nweight -60", instance: "nopreempt", want: "without preempt"},
-
-		{script: plain, want: "pauses of about 3s"},
-		{script: plain, want: "keep_connections_on_failover: 3s on the group (never for a database primary)"},
-		{script: plain, want: "set lease: 4s"},
-		{script: plain, instance: "advert_int 3", want: "keep_connections_on_failover: 9s"},
-		{script: plain, instance: "advert_int 3", want: "set lease: 12s"},
-		{script: plain, instance: "advert_int 20", want: "keep_connections_on_failover: 1m", wantNot: "set lease"},
-		{script: plain, instance: "advert_int 21", want: "No setting keeps", wantNot: "keep_connections"},
-		{script: plain, instance: "version 3\nadvert_int 0.2", want: "keep_connections_on_failover: 1s"},
-		{script: plain, instance: "version 3\nadvert_int 0.1", wantNot: "pauses"},
-		{election: config.ElectVRRP, script: plain, wantNot: "pauses"},
 	} {
 		report := importPair(t, max(tt.election, config.ElectRaft), tt.script, tt.instance)
 		if !strings.Contains(report, tt.want) || tt.wantNot != "" && strings.Contains(report, tt.wantNot) {

@@ -50,7 +50,7 @@ type Speaker struct {
 	scratch []netip.Addr
 }
 
-// Config configures a Speaker. All fields except OnAdvert and MaxFailoverTime are required.
+// Config configures a Speaker. All fields except OnAdvert and ServeTime are required.
 type Config struct {
 	IsVirtual func(netip.Addr) bool
 	// Via returns the interface that sends the adverts of a virtual router with a virtual MAC
@@ -64,10 +64,9 @@ type Config struct {
 	OnAdvert func(group string, from netip.Addr, a vrrpcompat.Advert)
 	// Now reads the clock that leases use.
 	Now func() election.Instant
-	// MaxFailoverTime is the worst-case duration of a failover within the cluster. It is zero if
-	// there is no cluster.
-	MaxFailoverTime time.Duration
-	Log             *slog.Logger
+	// ServeTime is the node's config.ServeTime. It is zero if there is no cluster.
+	ServeTime time.Duration
+	Log       *slog.Logger
 }
 
 // A port is an interface and an address family.
@@ -161,8 +160,8 @@ func (s *Speaker) WatchAdverts(g fsm.Group, addrs []vipctl.Address) error {
 	if err != nil {
 		return err
 	}
-	text, advice := config.CheckAdvertInterval(g.VRRP, s.cfg.MaxFailoverTime)
-	needsWarning := len(routers) > 0 && s.cfg.MaxFailoverTime > 0 && text != ""
+	text, advice := config.CheckAdvertInterval(g.VRRP, s.cfg.ServeTime)
+	needsWarning := len(routers) > 0 && text != ""
 	if needsWarning && s.logLimit.Allow("outrun "+g.Name) {
 		s.log.Warn(text, "group", g.Name, "advice", advice)
 	}

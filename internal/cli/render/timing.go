@@ -61,8 +61,11 @@ func groupTimingRows(r *timing.Report) termui.Table {
 			claim = termui.Good.Cell(fmt.Sprintf("%s (down timer %s)",
 				humanize.PreciseDuration(g.ClaimMS), humanize.PreciseDuration(g.DownMS)))
 		}
-		if g.BackupMayClaimFirst {
-			claim = termui.Bad.Cell(claim.Text + ", SOONER than the worst-case failover")
+		switch {
+		case g.AdvertTooShort:
+			claim = termui.Bad.Cell(claim.Text + ", SOONER than the lease expires")
+		case g.BackupMayClaimFirst:
+			claim = termui.Cell{Text: claim.Text + ", possibly during a slow failover"}
 		}
 		rows.Add(g.Group, humanize.Join(slicesx.Map(g.AnnounceMS, humanize.PreciseDuration)), refresh, advert, claim)
 	}

@@ -67,6 +67,9 @@ type Group struct {
 	ClaimMS float64 `json:"claim_ms,omitempty"`
 	// Whether an external backup router may claim the group before the cluster has failed over.
 	BackupMayClaimFirst bool `json:"outruns,omitempty"`
+	// Whether the advertisement interval is too short for the lease, so that an external backup
+	// router may claim the group while the owner still serves it.
+	AdvertTooShort bool `json:"advert_too_short,omitempty"`
 }
 
 // A Lease describes how the cluster would behave with a given lease duration.
@@ -74,7 +77,7 @@ type Lease struct {
 	LeaseMS float64 `json:"lease_ms"` // the lease duration being compared
 	// Whether this is the node's configured lease.
 	Current bool `json:"present"`
-	// The time between renewals, at the configured ratio to the lease.
+	// The time between renewals: as advised for this lease, or else at the configured ratio to it.
 	RenewMS         float64 `json:"renew_ms"`
 	WorstFailoverMS float64 `json:"worst_failover_ms"` // the worst-case failover time
 	// how long the owner's process or the network can stall at the worst possible moment without
@@ -82,8 +85,8 @@ type Lease struct {
 	StallMS float64 `json:"stall_ms"`
 	// the number of datagrams that each node sends per second, including replies
 	DatagramsPerSecond float64 `json:"datagrams_per_second"`
-	// the minimum VRRPv3 advertisement interval at which external routers wait long enough for a
-	// failover
+	// the minimum VRRPv3 advertisement interval at which external routers wait until the owner's
+	// lease has expired
 	MinAdvertMS float64 `json:"shortest_advert_ms"`
 }
 
@@ -99,6 +102,11 @@ func NewReport(st nodestatus.Status, doc fsm.Document) *Report {
 		// Older daemons do not report the lease's grace period, so use the default for this mode.
 		grace = election.GraceWithLifetimeFence
 	}
+	fence := config.BPF
+	if st.Fence == nodestatus.FenceLifetime {
+		fence = config.Lifetime
+	}
+	serveTime := config.ServeTime(lease, fence)
 	disks := DisksOf(st)
 	sync := disks.SyncTime()
 	worst := config.WorstFailoverWithDisks(lease, grace, sync)
@@ -107,13 +115,13 @@ func NewReport(st nodestatus.Status, doc fsm.Document) *Report {
 	r.Voters, _ = st.VoterCounts()
 	r.Timeouts = timeouts(lease, renew, grace, sync, doc.MaxHold)
 	r.SafetyArgument = safetyArgument(r.Voters, lease, grace)
-	r.Groups = slicesx.Map(doc.Groups, func(g fsm.Group) Group { return groupTiming(g, worst) })
+	r.Groups = slicesx.Map(doc.Groups, func(g fsm.Group) Group { return groupTiming(g, lease-renew, serveTime, worst) })
 	for _, g := range doc.Groups {
 		if doc.HasBeforeActive(&g) {
 			r.BeforeActive = append(r.BeforeActive, g.Name)
 		}
 	}
-	r.Leases = compareLeases(lease, renew, grace, sync, len(st.Members))
+	r.Leases = compareLeases(fence, lease, renew, grace, sync, len(st.Members))
 	return r
 }
 
@@ -175,7 +183,9 @@ func safetyArgument(voters int, lease, grace time.Duration) []string {
 	}
 }
 
-func groupTiming(g fsm.Group, worst time.Duration) Group {
+// groupTiming describes the timers of g. leaseLeft is the least that remains of the lease when its
+// owner is lost.
+func groupTiming(g fsm.Group, leaseLeft, serveTime, worst time.Duration) Group {
 	t := Group{Group: g.Name, AnnounceMS: []float64{}, RefreshMS: election.Millis(g.Announce.Refresh)}
 	schedule := vipctl.Schedule(g.Announce.Repeat, g.Announce.Refresh)
 	for n := range g.Announce.Repeat {
@@ -187,28 +197,36 @@ func groupTiming(g fsm.Group, worst time.Duration) Group {
 	if interval, err := vrrpcompat.IntervalOf(version, g.VRRP.Interval); err == nil && g.VRRP.ID != 0 {
 		t.AdvertMS = election.Millis(g.VRRP.Interval)
 		t.DownMS = election.Millis(version.DownInterval(priority, interval))
-		t.ClaimMS = election.Millis(version.EarliestTakeover(priority, interval))
+		t.AdvertTooShort = g.VRRP.Interval < config.MinAdvertInterval(version, serveTime)
+		claim := version.EarliestTakeover(priority, interval)
+		if !t.AdvertTooShort {
+			claim = max(claim, leaseLeft) // the owner advertises often enough to cover its lease
+		}
+		t.ClaimMS = election.Millis(claim)
 		t.BackupMayClaimFirst = version.BackupTakesOverWithin(priority, interval, worst)
 	}
 	return t
 }
 
-// candidateLeases holds the lease durations to compare. The key is true if address lifetimes
-// enforce the lease ("fence: lifetime"). Each duration is valid in a configuration file.
-var candidateLeases = map[bool][]time.Duration{
-	false: {50 * time.Millisecond, 100 * time.Millisecond, 250 * time.Millisecond, 500 * time.Millisecond, time.Second,
-		3 * time.Second},
-	true: {3 * time.Second, 5 * time.Second, 10 * time.Second, 30 * time.Second},
+// candidateLeases holds the lease durations to compare. Each is valid in a configuration file with
+// that fence.
+var candidateLeases = map[config.FenceKind][]time.Duration{
+	config.BPF: {50 * time.Millisecond, 100 * time.Millisecond, 250 * time.Millisecond, 500 * time.Millisecond,
+		time.Second, 3 * time.Second},
+	config.Lifetime: {3 * time.Second, 5 * time.Second, 10 * time.Second, 30 * time.Second},
 }
 
-// compareLeases evaluates the configured lease and the candidate leases, keeping the configured
-// ratio of renewal interval to lease.
-func compareLeases(lease, renew, grace, sync time.Duration, nodes int) []Lease {
-	all := append([]time.Duration{lease}, candidateLeases[grace == election.GraceWithLifetimeFence]...)
+// compareLeases evaluates the configured lease and the candidate leases. If renew is the advised
+// interval for lease, each candidate gets its advised one. Otherwise the ratio stays the same.
+func compareLeases(fence config.FenceKind, lease, renew, grace, sync time.Duration, nodes int) []Lease {
+	all := append([]time.Duration{lease}, candidateLeases[fence]...)
 	slices.Sort(all)
 	var out []Lease
 	for _, l := range slices.Compact(all) {
 		interval := time.Duration(float64(l) * (float64(renew) / float64(lease)))
+		if renew == config.AdvisedRenew(lease) {
+			interval = config.AdvisedRenew(l)
+		}
 		worst := config.WorstFailoverWithDisks(l, grace, sync)
 		c := Lease{
 			LeaseMS:         election.Millis(l),
@@ -216,11 +234,9 @@ func compareLeases(lease, renew, grace, sync time.Duration, nodes int) []Lease {
 			RenewMS:         election.Millis(interval),
 			WorstFailoverMS: election.Millis(worst),
 			StallMS:         election.Millis(l - interval),
+			MinAdvertMS:     election.Millis(config.MinAdvertInterval(vrrpcompat.V3, config.ServeTime(l, fence))),
 		}
 		c.DatagramsPerSecond = 2 * float64(max(nodes-1, 0)) / interval.Seconds()
-		if advert, ok := vrrpcompat.V3.ShortestInterval(config.DefaultPriority, worst); ok {
-			c.MinAdvertMS = election.Millis(advert.Duration())
-		}
 		out = append(out, c)
 	}
 	return out
