@@ -63,6 +63,9 @@ command with a join token to run on each other node. Keep the join token secret:
 to the cluster key for 15 minutes, or until all nodes have joined. --invite prints a new join
 token and revokes the previous one.
 
+On a virtual machine, init writes lease: 3s and renew: 250ms, so that a live migration causes no
+failover. With --lease it writes only that key. The nodes that join get the same keys.
+
 --witness has two uses. On the first of two hosts, --witness TOKEN adds a shared witness as the
 third voter; "quorate witness" prints that token. With --join, --witness takes no token and makes
 this host a dedicated witness, which votes but never holds a VIP.
@@ -136,7 +139,8 @@ func (o *initOptions) addFlags(c *cobra.Command) {
 	f.StringVar(&o.SecondNetwork, "second-network", "", "second `NETWORK` between the nodes, such as 10.1.0.0/24; "+
 		"the cluster survives the loss of either")
 	f.StringVar(&o.Lease, "lease", "", "lease of every node; a longer `DURATION` tolerates longer pauses but fails "+
-		"over more slowly (default "+config.FormatDuration(config.DefaultLease)+")")
+		"over more slowly (default "+config.FormatDuration(config.DefaultLease)+", or "+
+		config.FormatDuration(setup.VMLease)+" on a virtual machine)")
 	f.StringVar(&o.joinToken, "join", "", "join a cluster with the join `TOKEN` that the first node printed; - "+
 		"reads it from standard input")
 	f.StringVar(&o.witness, "witness", "", "use the shared witness that printed `TOKEN`; with --join and "+
@@ -206,6 +210,9 @@ func (o *initOptions) initFirstNode(cmd *cobra.Command) error {
 	if o.Address == "" && len(o.Peers) > 0 {
 		o.Address = setup.GuessNodeAddress(localAddrs, o.Peers, setup.RouteSource)
 	}
+	if setup.IsVirtualMachine(os.DirFS("/")) {
+		o.ProposeVMLease()
+	}
 	if len(o.Peers) == 0 || len(o.VIPs) == 0 {
 		if !termui.IsTerminal(cmd.InOrStdin()) {
 			return errors.New("nothing was written: cannot prompt without a terminal; use --peers with the " +
@@ -262,13 +269,10 @@ func (o *initOptions) joinCluster(cmd *cobra.Command) error {
 func (o *initOptions) checkAndStartDaemon(cmd *cobra.Command, files setup.Files) error {
 	out := cmd.OutOrStdout()
 	fmt.Fprintf(out, "wrote %s and %s\n", o.file, files.Config.KeyFile)
+	fmt.Fprint(out, o.LeaseNote(files.Config))
 	r, err := preflight.Check(cmd.Context(), nil, o.file)
 	if err != nil {
 		return err
-	}
-	leaseWasChosen := o.Lease != "" || o.joinToken != ""
-	if note := setup.LeaseNote(os.DirFS("/"), files.Config); note != "" && !leaseWasChosen {
-		r.Notes = append(r.Notes, note)
 	}
 	if err := printCheckReport(cmd, r, timing.Disks{}); err != nil && !r.Starts {
 		return fmt.Errorf("%w; correct the file, then %s", err, initsys.Daemon.Enable())

@@ -35,6 +35,8 @@ type Answers struct {
 	Lease     string   // the lease of every node; empty for the default
 	// SecondNetwork is the second network between the nodes; empty if there is none.
 	SecondNetwork string
+
+	isLeaseForVM bool // Lease comes from ProposeVMLease or from the prompt that follows, not from a flag
 }
 
 // DefaultGroup is the group for VIPs that are given without a group name.
@@ -110,6 +112,9 @@ func FirstNodeFiles(a Answers, path string, links []config.Link) (Files, error) 
 	}
 	if err != nil {
 		return Files{}, toFlagErrors(err)
+	}
+	if a.isLeaseForVM {
+		cfg.Renew = config.AdvisedRenew(cfg.Lease)
 	}
 	return Files{Config: cfg, Key: peerlink.GenerateKey()}, nil
 }

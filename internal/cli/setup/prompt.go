@@ -74,7 +74,25 @@ func (a *Answers) Prompt(in io.Reader, out io.Writer, host HostNetwork) error {
 		q.promptString(&a.Interface, "Interface for the VIPs", "they are not in any subnet of this host",
 			validator("--interface", "--vip"))
 	}
-	return q.err
+	if q.err != nil {
+		return q.err
+	}
+	if a.isLeaseForVM {
+		a.promptLease(q, validator("--lease"))
+	}
+	return nil
+}
+
+// promptLease offers the lease for a virtual machine. If the input has ended, it keeps that lease, so
+// that answers that were recorded for a physical host work here too.
+func (a *Answers) promptLease(q *prompter, validate func() error) {
+	proposed := a.Lease
+	q.promptString(&a.Lease, "Lease", "a virtual machine can pause; "+config.FormatDuration(config.DefaultLease)+
+		" fails over faster, but also during a live migration", validate)
+	if q.err != nil {
+		a.Lease = proposed
+		fmt.Fprintln(q.out)
+	}
 }
 
 // isPair reports whether there is exactly one other node.

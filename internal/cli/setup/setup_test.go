@@ -235,11 +235,13 @@ func TestPrompt(t *testing.T) {
 			a := Answers{Cluster: "prod", Node: "n1"}
 			var out strings.Builder
 			err := a.Prompt(strings.NewReader(tc.typed), &out, host)
-			if (err != nil) != (tc.want == "") || err == nil && fmt.Sprintf("%q", a) != tc.want ||
+			got := fmt.Sprintf("{%q %q %q %q %q %q %q %q %q}",
+				a.Cluster, a.Node, a.Address, a.Peers, a.VIPs, a.Interface, a.Witness, a.Lease, a.SecondNetwork)
+			if (err != nil) != (tc.want == "") || err == nil && got != tc.want ||
 				!strings.Contains(out.String(), tc.wantOutput) {
 				t.Errorf("Prompt() = %v with the answers %q and the output\n%s\n"+
 					"want the answers %q (an error if empty) and output containing %q",
-					err, a, out.String(), tc.want, tc.wantOutput)
+					err, got, out.String(), tc.want, tc.wantOutput)
 			}
 		})
 	}
@@ -464,14 +466,7 @@ func TestJoinerGetsSettings(t *testing.T) {
 		SecondNetwork: "10.1.0.0/24",
 	}, file, testLinks))(t)
 	must.Do(t, first.Write(file))
-	s := &JoinServer{
-		ConfigFile:   file,
-		QueryCluster: func(context.Context, *config.Config) ClusterInfo { return ClusterInfo{} },
-	}
-	req := JoinRequest{Node: "n2", Addresses: []netip.Addr{netip.MustParseAddr("10.0.0.8")}}
-	_, resp, err := s.admit(t.Context(), req)
-	must.Do(t, err)
-	got := must.Get(parseJoinResponse(resp))(t).Config
+	got := joinerConfig(t, file)
 	if want := first.Config.Document.MaxHold; got.Lease != 2*time.Second || got.Document.MaxHold != want {
 		t.Errorf("the joining node has lease %s and MaxHold %s, want 2s and %s", got.Lease, got.Document.MaxHold, want)
 	}

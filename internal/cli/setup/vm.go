@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io/fs"
 	"regexp"
+	"time"
 
 	"github.com/quorate/quorate/internal/config"
 )
@@ -19,23 +20,34 @@ var vmSigns = map[string]*regexp.Regexp{
 	"proc/device-tree/compatible":   regexp.MustCompile(`dummy-virt`),
 }
 
-// LeaseNote returns advice on the lease if root is the file system of a virtual machine and cfg is
-// a cluster with the default lease or a shorter one. Otherwise it returns "".
-func LeaseNote(root fs.FS, cfg *config.Config) string {
-	if cfg.Lease > config.DefaultLease || len(cfg.Peers) < 2 || !isVirtualMachine(root) {
-		return ""
-	}
-	return fmt.Sprintf("this host is a virtual machine: a pause of most of the lease (%s), as during a snapshot or "+
-		"live migration, can cause a failover. A longer lease tolerates such pauses but fails over more slowly. "+
-		"To set one, run `quorate init --undo` before other nodes join, and repeat init with --lease 2s, for example; "+
-		"see \"Choosing the lease\" in docs/failover.md", config.FormatDuration(cfg.Lease))
-}
+// VMLease is the lease of a new cluster on virtual machines. It outlasts the pause of a live
+// migration, and a failover still takes no longer than with keepalived's defaults.
+const VMLease = 3 * time.Second
 
-func isVirtualMachine(root fs.FS) bool {
+// IsVirtualMachine reports whether root is the file system of a virtual machine.
+func IsVirtualMachine(root fs.FS) bool {
 	for name, sign := range vmSigns {
 		if text, err := fs.ReadFile(root, name); err == nil && sign.Match(text) {
 			return true
 		}
 	}
 	return false
+}
+
+// ProposeVMLease sets the lease for a virtual machine, unless the user has already given one.
+func (a *Answers) ProposeVMLease() {
+	if a.Lease == "" {
+		a.Lease = config.FormatDuration(VMLease)
+		a.isLeaseForVM = true
+	}
+}
+
+// LeaseNote returns the line that tells the user about a lease that was lengthened for a virtual
+// machine, or "" if it was not. cfg is the result of the answers.
+func (a *Answers) LeaseNote(cfg *config.Config) string {
+	if !a.isLeaseForVM || cfg.Lease != VMLease {
+		return ""
+	}
+	return fmt.Sprintf("virtual machine: set lease: %s and renew: %s to tolerate pauses; for a faster failover, "+
+		"remove both on every node and restart\n", config.FormatDuration(cfg.Lease), config.FormatDuration(cfg.Renew))
 }

@@ -23,12 +23,17 @@ type host struct {
 // Otherwise every run of dpkg takes seconds to read the file lists of the whole machine.
 const shrinkPackageDatabase = `cd /var/lib/dpkg && dpkg-query -s passwd >status.new && mv status.new status && : >triggers/File`
 
+// poseAsVM makes a host look like a virtual machine until it reboots, so that `quorate init` writes
+// the same lease on every machine that runs the tests.
+const poseAsVM = `sed '$a flags : hypervisor' /proc/cpuinfo >/run/cpuinfo && mount --bind /run/cpuinfo /proc/cpuinfo`
+
 // newSystemdHosts boots the hosts n1 to nN, and copies the package to them.
 func newSystemdHosts(t *testing.T, l *lab.Lab, n int) (hosts []*host) {
 	t.Helper()
 	for _, booted := range l.BootSystemdHosts(t, n) {
 		h := &host{System: &booted.System, systemd: booted, dir: "/root"}
 		h.copyPackage(t, currentDist(), h.dir)
+		must.Get(h.Run(poseAsVM))(t)
 		t.Cleanup(func() {
 			if t.Failed() {
 				journal, _ := h.run("journalctl -o short-precise -n 60 -u 'quorate*' -u keepalived -u haproxy")
@@ -54,6 +59,7 @@ func newPlainHost(t *testing.T, l *lab.Lab, n int) *host {
 	h := must.Get(l.AddHost(fmt.Sprintf("n%d", n), n))(t)
 	s := must.Get(h.Boot(t.Context()))(t)
 	must.Get(s.Run(shrinkPackageDatabase))(t)
+	must.Get(s.Run(poseAsVM))(t)
 	// Container images have a policy that forbids packages to restart services. Servers have none.
 	must.Get(s.Run("rm -f /usr/sbin/policy-rc.d"))(t)
 	return &host{System: s, dir: currentDist()}
@@ -79,6 +85,16 @@ func (h *host) crash(t *testing.T, unit string) {
 	h.mustRun(t, "systemctl is-failed "+unit+" || systemctl kill --kill-whom=main --signal=KILL "+unit)
 	h.await(t, "systemctl is-failed "+unit)
 	h.mustRun(t, "rm "+dropIn+" && systemctl daemon-reload")
+}
+
+// checkLongLease checks that the host's daemon runs with the lease that init writes on a virtual
+// machine, and import for advert_int 1.
+func (h *host) checkLongLease(t *testing.T) {
+	t.Helper()
+	if st, _ := h.status(); st.LeaseMS != 3000 || st.RenewMS != 250 {
+		t.Errorf("the daemon on %s has a lease of %v ms and renews it every %v ms, want 3000 ms and 250 ms",
+			h.Name, st.LeaseMS, st.RenewMS)
+	}
 }
 
 // await repeats a command until it succeeds.

@@ -56,6 +56,9 @@ func followTutorial(t *testing.T, s *site) {
 	t.Helper()
 	s.follow(t, "tutorial.md", "1. Set up HAProxy")
 	s.follow(t, "tutorial.md", "2. Create the cluster", promise{step: curlVIP, owners: allHosts, example: "n1"})
+	for _, h := range s.hosts {
+		h.checkLongLease(t)
+	}
 	s.follow(t, "tutorial.md", "3. Add a health check and a hook", promise{
 		step:   "all# systemctl reload quorate",
 		owners: allHosts,

@@ -23,7 +23,7 @@ import (
 // guideKeepalivedConf returns the keepalived.conf of n1 or n2, the pair in docs/migrate.md. Each is
 // the master of one of the first two instances. The file also has features that are common in
 // practice: a password that keepalived truncates, VIPs of both families that are excluded from
-// adverts, unicast adverts, and an IPv6 instance with VRRPv3 and a short interval.
+// adverts, unicast adverts, and an IPv6 instance with VRRPv3.
 func guideKeepalivedConf(n int) string {
 	web := strconv.Itoa(200 - 50*n)
 	db := strconv.Itoa(50 + 50*n)
@@ -39,7 +39,7 @@ func guideKeepalivedConf(n int) string {
 			lab.VIP4.String()},
 		{"db", "52", db, v2 + fmt.Sprintf("unicast_src_ip 10.0.0.%d\n\tunicast_peer {\n\t\t10.0.0.%d\n\t}", n, 3-n),
 			dbVIP.String()},
-		{"six", "53", web, "version 3\n\tadvert_int 0.5", guideVIP6.String()},
+		{"six", "53", web, "version 3\n\tadvert_int 1", guideVIP6.String()},
 	} {
 		conf += fmt.Sprintf(`vrrp_instance %s {
 	state BACKUP
@@ -78,11 +78,9 @@ var guideOwners = map[int][2]string{1: {"n1", "n2"}, 2: {"n1", "n2"}, 3: {"n1", 
 const (
 	shadowStep     = 2
 	cutOverSection = "Short cut-over"
-	// guideEdits stands for the operator's edits after the import: a longer lease, the longer advert
-	// interval that it needs, and another cluster-wide key.
-	guideEdits = `sed -i 's/^vips:$/lease: 500ms\n&/; s/interval: 500ms/interval: 600ms/; ` +
-		`s/^  web:$/&\n    reset_connections: false/' ` + configFile
-	// guideInterval is the longest advert interval in guideKeepalivedConf. It limits both how long
+	// guideEdits stands for the operator's edits after the import.
+	guideEdits = `sed -i 's/^  web:$/&\n    reset_connections: false/' ` + configFile
+	// guideInterval is the advert interval in guideKeepalivedConf. It limits both how long
 	// two routers serve a VIP, and how long a Backup waits after the Active router has stopped.
 	guideInterval = time.Second
 	// loadSlack is the extra delay that routers are allowed on a busy machine.
@@ -300,22 +298,20 @@ func (m *migration) checkProbes(action string, maxOutage time.Duration) {
 	m.checked = now
 }
 
-// checkDaemon checks that a host's daemon runs with guideEdits, and reaches all members.
+// checkDaemon checks that a host's daemon runs with guideEdits and the imported lease, and
+// reaches all members.
 func (m *migration) checkDaemon(name string) {
 	m.t.Helper()
 	h := m.site.hosts[name]
 	// The file must match the cluster configuration, or its node would warn permanently.
 	h.await(m.t, "quorate diff --exit-code "+configFile)
 	h.mustRun(m.t, "grep 'reset_connections: false' "+configFile)
-	var status nodestatus.Status
 	eventually.True(m.t, "the daemon on "+name+" reaches all members", 5*time.Second, func() bool {
-		status, _ = h.status()
+		status, _ := h.status()
 		unreachable := func(s nodestatus.MemberStatus) bool { return !s.Alive }
 		return len(status.Members) > 0 && !slices.ContainsFunc(status.Members, unreachable)
 	})
-	if status.LeaseMS != 500 {
-		m.t.Errorf("the daemon on %s has a lease of %v ms, want the 500 ms that the operator set", name, status.LeaseMS)
-	}
+	h.checkLongLease(m.t)
 }
 
 // checkMigrated checks that the cluster tolerates one failure, and has the operator's edits.

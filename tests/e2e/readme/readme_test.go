@@ -154,8 +154,8 @@ func (n *newcomer) do(t *testing.T, c command) {
 			continue
 		}
 		out := runAndLog(t, h, c.line, func(line string) (string, error) {
-			// The empty lines accept the proposed names and address.
-			return h.runInteractive(line, `\n\n10.0.0.2, 10.0.0.3\n\n10.0.0.200/24\n`)
+			// The empty lines accept the proposed names, address and lease.
+			return h.runInteractive(line, `\n\n10.0.0.2, 10.0.0.3\n\n10.0.0.200/24\n\n`)
 		})
 		m := joinTokenPattern.FindStringSubmatch(out)
 		if m == nil {
@@ -211,11 +211,12 @@ func (n *newcomer) doInline(t *testing.T, line string) {
 var joinTokenPattern = regexp.MustCompile(`(?m)^  quorate init --join (\S+)$`)
 
 // compareConfig checks that each host has the README's configuration, with its own name and
-// address.
+// address, and with the lease of a virtual machine.
 func (n *newcomer) compareConfig(t *testing.T, text string) {
 	t.Helper()
 	for _, h := range n.hosts {
-		var want, got map[string]any
+		want := map[string]any{"lease": "3s", "renew": "250ms"}
+		var got map[string]any
 		must.Do(t, yaml.Unmarshal([]byte(text), &want))
 		want["node"] = h.Name
 		want["address"] = h.IPv4.String() + ":7950"
