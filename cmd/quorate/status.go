@@ -191,7 +191,9 @@ func statusExitError(r statusReport, waiting bool) error {
 // just started or the cluster has just changed. --wait waits for the real verdict, but does not fail for the lack of one.
 func isVerdictPending(st nodestatus.Status) bool {
 	isStarting := func(f diagnose.Finding) bool { return f.ID == finding.Starting }
-	return st.IsForecastSettling() || slices.ContainsFunc(diagnose.Findings(st), isStarting)
+	isNew := func(v nodestatus.VIPStatus) bool { return v.New }
+	return st.IsForecastSettling() || slices.ContainsFunc(st.VIPs, isNew) ||
+		slices.ContainsFunc(diagnose.Findings(st), isStarting)
 }
 
 // waitReason returns the condition to wait for before stopping a node, or "". With --wait, that

@@ -36,6 +36,22 @@ func TestStatusWaitsForVerdict(t *testing.T) {
 	}
 }
 
+// With a long lease, the voters of a new cluster are ready well before its groups have an owner.
+func TestStatusWaitsForFirstOwner(t *testing.T) {
+	f := &fakeAgent{state: healthyStatus()}
+	f.state.VIPs = []nodestatus.VIPStatus{{Name: "web", State: nodestatus.GroupUnowned, New: true}}
+	f.next = []func(*nodestatus.Status){
+		func(*nodestatus.Status) {},
+		func(s *nodestatus.Status) { s.VIPs = healthyStatus().VIPs },
+	}
+	_, socket := startDaemon(t, f)
+	code, stdout, stderr := quorate(t, "status", "--wait", "3m", "--socket", socket)
+	if code != exitOK || !strings.HasPrefix(stdout, "OK") {
+		t.Errorf("status --wait while a group is new: exit %d, want exit 0 and the headline OK; output:\n%s%s",
+			code, stdout, stderr)
+	}
+}
+
 func TestWaitDurationIsOptional(t *testing.T) {
 	const invalid = "invalid"
 	for line, want := range map[string]string{

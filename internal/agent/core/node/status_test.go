@@ -44,14 +44,14 @@ func TestReleasedPeerIsIneligible(t *testing.T) {
 func TestNewGroup(t *testing.T) {
 	s := coretest.NewSingleNode(t, time.Hour)
 	s.Form(coretest.Document())
-	s.Advance(2 * time.Second)
+	s.Advance(3*time.Second + coretest.Lease/2)
 	if v := s.VIP(); !v.New {
-		t.Errorf("status of a group that has had no owner for 2s = %+v, want New", v)
+		t.Errorf("status of a group that has had no owner for 3s and half a lease = %+v, want New", v)
 	}
-	s.Advance(2 * time.Second)
+	s.Advance(coretest.Lease)
 	if found := diagnose.Findings(s.Core.Status(s.Now)); s.VIP().New || diagnose.Verdict(found) != finding.Outage {
-		t.Errorf("a group that has had no owner for 4s has New = %t and the findings %v, want false and an outage",
-			s.VIP().New, found)
+		t.Errorf("a group that has had no owner for over 3s and a lease has New = %t and the findings %v, "+
+			"want false and an outage", s.VIP().New, found)
 	}
 }
 
