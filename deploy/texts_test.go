@@ -4,6 +4,7 @@ import (
 	"os"
 	"os/exec"
 	"testing"
+	"time"
 
 	"go.yaml.in/yaml/v4"
 
@@ -29,6 +30,8 @@ func TestCloudInit(t *testing.T) {
 		for _, f := range data.Files {
 			if cfg, err := host.Parse(f.Path, []byte(f.Content)); err != nil || len(cfg.Warnings) > 0 {
 				t.Errorf("%s: Parse(%s) = %+v, %v; want no warnings and no error", name, f.Path, cfg, err)
+			} else if cfg.Lease != 3*time.Second || cfg.Renew != 250*time.Millisecond {
+				t.Errorf("%s: lease %s and renew %s, want 3s and 250ms for virtual machines", name, cfg.Lease, cfg.Renew)
 			}
 		}
 		if len(data.Run) == 0 {

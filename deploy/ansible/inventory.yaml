@@ -12,6 +12,9 @@ quorate:
     quorate_package: "{{ inventory_dir }}/../../dist" # the output of `make package`
     quorate_config:
       cluster: prod
+      # On virtual machines, set both, so that a live migration causes no failover:
+      # lease: 3s
+      # renew: 250ms
       vips:
         web:
           addresses: [10.0.0.200/24]

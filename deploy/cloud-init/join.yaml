@@ -6,6 +6,9 @@
 # The command prints a join token, with which the new machine fetches the configuration and the
 # cluster key over an encrypted connection. User data is widely readable, but the token expires when
 # all nodes have joined or after that hour. Until then, protect it like the cluster key.
+#
+# The new machine gets the first node's lease. On a virtual machine, init writes lease: 3s and
+# renew: 250ms, so that a live migration causes no failover.
 
 runcmd:
   - - sh

@@ -20,6 +20,10 @@ write_files:
       cluster: prod
       peers: [10.0.0.1:7950, 10.0.0.2:7950, 10.0.0.3:7950]
       key_file: /etc/quorate/cluster.key
+      # A live migration causes no failover with this lease. Change both keys together, on every
+      # node. Remove both for the fastest failover.
+      lease: 3s
+      renew: 250ms
       vips:
         web:
           addresses: [10.0.0.200/24]

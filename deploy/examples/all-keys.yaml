@@ -79,8 +79,9 @@ election: raft
 fence: bpf
 
 # How long an unreachable owner may keep its VIPs, and therefore the approximate failover time. An
-# owner that is paused for longer than lease minus renew can lose its VIPs. (50ms to 30s; at least
-# 3s with fence: lifetime; default: 250ms, or 3s with fence: lifetime)
+# owner that is paused for longer than lease minus renew can lose its VIPs. On virtual machines, use
+# 3s with renew: 250ms. (50ms to 30s; at least 3s with fence: lifetime; default: 250ms, or 3s with
+# fence: lifetime)
 lease: 250ms
 
 # The interval between lease renewals, and between the heartbeats of all nodes. (5ms to 15s; at most

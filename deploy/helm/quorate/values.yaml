@@ -40,6 +40,9 @@ createKey:
 # Keys of the daemon's configuration file, such as lease, log, vips and checks.
 config:
   cluster: nodes
+  # On virtual machines, set both, so that a live migration causes no failover.
+  # lease: 3s
+  # renew: 250ms
   vips: {}
 
 # The controller that assigns VIPs to Services.

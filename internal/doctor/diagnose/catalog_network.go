@@ -34,8 +34,7 @@ var pathCatalog = map[finding.ID]catalogEntry{
 	finding.RTT: {
 		cause:  "The round-trip time or the packet loss between two nodes is too high for the lease.",
 		impact: "if replies take longer than the renewal interval, leases expire although no node has failed",
-		advice: "set a longer `lease` (it is renewed every quarter of its duration), or find the cause of the " +
-			"delay (network, load, process priority)",
+		advice: "set a longer `lease` and `renew`, or find the cause of the delay (network, load, process priority)",
 		okText: "round-trip times are short compared with the lease",
 		topic:  "failover.md#choosing-the-lease",
 	},
