@@ -71,7 +71,7 @@ done
 
 life() { # commands that install, upgrade and remove
 	$1
-	on quorate init --peers none --vip $vip
+	on quorate init --peers none --vip $vip --lease 250ms # the same on a virtual machine
 	for _ in $(seq 100); do
 		! answers >/dev/null || break
 	done

@@ -6,7 +6,9 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/tests/e2e/lab"
 	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
@@ -87,13 +89,15 @@ func (h *host) crash(t *testing.T, unit string) {
 	h.mustRun(t, "rm "+dropIn+" && systemctl daemon-reload")
 }
 
-// checkLongLease checks that the host's daemon runs with the lease that init writes on a virtual
-// machine, and import for advert_int 1.
+// longLease is the lease that init writes on a virtual machine, and import for advert_int 1.
+const longLease = 3 * time.Second
+
+// checkLongLease checks that the host's daemon runs with longLease and its renewal interval.
 func (h *host) checkLongLease(t *testing.T) {
 	t.Helper()
-	if st, _ := h.status(); st.LeaseMS != 3000 || st.RenewMS != 250 {
-		t.Errorf("the daemon on %s has a lease of %v ms and renews it every %v ms, want 3000 ms and 250 ms",
-			h.Name, st.LeaseMS, st.RenewMS)
+	if st, _ := h.status(); st.LeaseMS != election.Millis(longLease) || st.RenewMS != 250 {
+		t.Errorf("the daemon on %s has a lease of %v ms and renews it every %v ms, want %v and 250 ms",
+			h.Name, st.LeaseMS, st.RenewMS, longLease)
 	}
 }
 

@@ -80,8 +80,8 @@ func followTutorial(t *testing.T, s *site) {
 		promise{step: tailLog, owners: notN2}) // no failback after HAProxy has recovered
 	s.followRepeatable(t, "tutorial.md", "5. Test a crash", skipFirstCall(reset),
 		promise{step: moveToN2, owners: onlyN2},
-		promise{step: "n1# quorate try --kill web --yes", owners: notN2, example: "n3"},
-		promise{step: waitOnN1, owners: notN2})
+		promise{step: "n1# quorate try --kill web --yes", owners: onlyN2},
+		promise{step: waitOnN1, owners: onlyN2})
 	s.waitHealthy(t, 3)
 }
 

@@ -87,9 +87,9 @@ const (
 	loadSlack        = 500 * time.Millisecond
 	guideProbePeriod = 50 * time.Millisecond
 	// switchOutage is the longest outage when both hosts switch between keepalived and an existing
-	// cluster. The first cut-over also forms the cluster, after listening for two leases of 3 s.
+	// cluster. The first cut-over also forms the cluster, after listening for two leases.
 	switchOutage       = 10 * time.Second
-	firstCutOverOutage = switchOutage + 2*3*time.Second
+	firstCutOverOutage = switchOutage + 2*longLease
 )
 
 // guideSteps returns the steps of the guide by number.

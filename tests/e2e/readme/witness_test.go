@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/tests/testutil/must"
@@ -31,7 +32,8 @@ func TestTwoHostsAndAWitness(t *testing.T) {
 	s.makeOwner(t, "n2")
 	s.run(t, "n2", "quorate status --wait 2m")
 	s.hosts["n2"].crash(t, "quorate")
-	s.ban("n2", "its crash")
+	time.Sleep(longLease) // the kernel serves the VIP until the lease expires
+	s.ban("n2", "the end of its lease")
 	must.Do(t, s.checkOwner(t, "the crash of n2", onlyN1...))
 
 	s.destroy(t, "n2")
