@@ -115,7 +115,11 @@ func (s availabilitySetup) run(t *testing.T, seed uint64, trace bool, scenario f
 		if s.topology != threeHosts {
 			witnesses = []int{numVoters - 1}
 		}
-		c := newCheckedCluster(t, s.env(), seed, witnesses...)
+		env := s.env()
+		if seed/2%2 == 1 { // the lowest bit selects other settings
+			env.Renew = config.AdvisedRenew(s.lease)
+		}
+		c := newCheckedCluster(t, env, seed, witnesses...)
 		defer c.World.Close()
 		result = &Chaos{World: c.World}
 		*c.unchecked = nil // the caller reports the violations, with a command to replay the run
