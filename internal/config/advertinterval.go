@@ -9,10 +9,6 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// MissedAdverts is the number of advert intervals after which a VRRP backup takes over, apart from
-// the skew time (RFC 9568, section 6.1).
-const MissedAdverts = 3
-
 // ServeTime returns how long the fence of an owner can stay open after its last renewal. The grace
 // period of the BPF fence does not count, because that fence closes when the lease expires. The
 // result is zero without a lease, as with election: vrrp.
@@ -34,7 +30,7 @@ func MinAdvertInterval(version vrrpcompat.Version, serveTime time.Duration) time
 	if version == vrrpcompat.V2 {
 		unit = time.Second
 	}
-	step := MissedAdverts * unit
+	step := vrrpcompat.DownAdverts * unit
 	return (serveTime + step - 1) / step * unit
 }
 
@@ -51,7 +47,7 @@ func CheckAdvertInterval(v fsm.VRRP, serveTime time.Duration) (text, hint string
 		hint += "; version 2 requires the same interval on all routers"
 	}
 	return fmt.Sprintf("an external backup router takes over %s after the last advert, but an owner whose daemon "+
-		"hangs can serve for %s, so both may answer", MissedAdverts*v.Interval, serveTime), hint
+		"hangs can serve for %s, so both may answer", vrrpcompat.DownAdverts*v.Interval, serveTime), hint
 }
 
 // AdvertIntervalWarnings applies [CheckAdvertInterval] to all groups in doc that the node with the

@@ -25,7 +25,7 @@ func (t *translation) setTiming(c *config.Config) {
 
 // downTime returns how long keepalived waits without an advert before it takes over, apart from the
 // skew time.
-func (in *instance) downTime() time.Duration { return config.MissedAdverts * in.Interval }
+func (in *instance) downTime() time.Duration { return vrrpcompat.DownAdverts * in.Interval }
 
 // chooseLease returns the lease that tolerates the same pauses of an owner as keepalived did. All
 // groups share it, so it follows the shortest advert interval in any file.
