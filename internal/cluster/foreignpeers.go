@@ -14,10 +14,16 @@ const (
 	// maxForeignPeers is the maximum number of addresses in a foreignPeerSet.
 	maxForeignPeers = 64
 	// minListenDuration is the minimum time that a node listens for an existing cluster before it
-	// forms a new one. Members of an existing cluster send to every address in their node list
-	// three times per lease.
+	// forms a new one. listenRenewals is the number of renewal intervals for which it listens: in each,
+	// the members of an existing cluster send to every address in their node list.
 	minListenDuration = time.Second
+	listenRenewals    = 8
 )
+
+// listenDuration returns how long a node listens for an existing cluster before it forms a new one.
+func listenDuration(lease, renew time.Duration) time.Duration {
+	return max(minListenDuration, min(listenRenewals*renew, 2*lease))
+}
 
 // A foreignPeerSet holds the addresses of nodes that use this cluster's name and key but are not in
 // the same cluster as this node.

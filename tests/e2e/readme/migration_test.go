@@ -86,10 +86,6 @@ const (
 	// loadSlack is the extra delay that routers are allowed on a busy machine.
 	loadSlack        = 500 * time.Millisecond
 	guideProbePeriod = 50 * time.Millisecond
-	// switchOutage is the longest outage when both hosts switch between keepalived and an existing
-	// cluster. The first cut-over also forms the cluster, after listening for two leases.
-	switchOutage       = 10 * time.Second
-	firstCutOverOutage = switchOutage + 2*longLease
 )
 
 // guideSteps returns the steps of the guide by number.
@@ -187,10 +183,10 @@ func TestMigrationInReverse(t *testing.T) {
 // takes over.
 func TestShortCutOver(t *testing.T) {
 	runMigration(t, func(m *migration) {
-		m.followWithOutage(cutOverSection, firstCutOverOutage)
+		m.followWithOutage(cutOverSection)
 		m.checkMigrated()
-		m.followWithOutage("Undo the cut-over", switchOutage)
-		m.followWithOutage(cutOverSection, switchOutage)
+		m.followWithOutage("Undo the cut-over")
+		m.followWithOutage(cutOverSection)
 		m.checkMigrated()
 
 		m.site.hosts["n1"].crash(m.t, "quorate")
@@ -208,11 +204,11 @@ func TestShortCutOver(t *testing.T) {
 }
 
 // followWithOutage follows a section that switches both hosts. The VIPs must return to their usual owners.
-func (m *migration) followWithOutage(section string, maxOutage time.Duration) {
+func (m *migration) followWithOutage(section string) {
 	m.t.Helper()
 	m.site.follow(m.t, "migrate.md", section)
 	m.awaitOwners(1)
-	m.checkProbes(section, maxOutage)
+	m.checkProbes(section, 10*time.Second) // the guide allows "a few seconds"
 }
 
 // do runs the given steps. After each, the VIPs must be where the guide's table says.
