@@ -241,3 +241,22 @@ func TestTogetherAfterServiceFailure(t *testing.T) {
 	sc.failing("web", "n2")
 	sc.want("web=n1:check-failed")
 }
+
+// A recovery that concerns one group delays all groups that are together, unless a weight has lowered
+// the owner since.
+func TestTogetherAwaitRecovery(t *testing.T) {
+	back := Preempt{Yes: true, Delay: time.Minute}
+	web := preferring("web", "10.0.0.1/24", map[string]uint8{"n1": 110}, back)
+	db := preferring("db", "10.0.0.2/24", map[string]uint8{"n1": 110}, back)
+	web.Together = []string{"db"}
+	web.TrackInterfaces = []TrackedInterface{{Interface: "eth1", Weight: -5}}
+	db.TrackInterfaces = []TrackedInterface{{Interface: "eth2", Weight: -20}}
+	sc := newScene(t, 2, doc(web, db)).on("web=n2 db=n2", ReasonCheck)
+	sc.node("n1", func(n *NodeView) { n.FitFor = map[string]time.Duration{"web": time.Minute, "db": 10 * time.Second} })
+	sc.want("")
+	sc.adjust("n2", "web", -5)
+	sc.node("n2", func(n *NodeView) { n.LoweredFor = map[string]time.Duration{"web": 11 * time.Second} })
+	sc.want("")
+	sc.node("n2", func(n *NodeView) { n.LoweredFor["web"] = 9 * time.Second })
+	sc.want("web=n1:check-failed db=n1:check-failed")
+}

@@ -248,8 +248,12 @@ func (p *plan) describePolicy(u *unit, g *Group) []string {
 	}
 	if slices.ContainsFunc(g.Checks, func(c string) bool { return p.checkWeights[c] != 0 }) ||
 		slices.ContainsFunc(g.TrackInterfaces, func(t TrackedInterface) bool { return t.Weight != 0 }) {
-		return []string{text, "if a weighted health check or interface lowers the owner's score below another node's, " +
-			"the group moves regardless of preempt"}
+		byWeights := "if a weighted health check or interface lowers the owner's score below another node's, " +
+			"the group moves regardless of preempt"
+		if hasDelay := g.Preempt.Yes && g.Preempt.Delay > 0; hasDelay {
+			byWeights += "; a node that overtakes the owner by its own recovery waits for the preempt delay"
+		}
+		return []string{text, byWeights}
 	}
 	return []string{text}
 }

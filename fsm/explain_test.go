@@ -55,7 +55,7 @@ web priority owner="n2" reason="owner-lost" together=[]
   w 0 false: is a witness and never holds a VIP
   > if n2 fails, the group moves to n1
   > preempt: the group moves to a node with a higher score once that node has been eligible for 30s
-  > if a weighted health check or interface lowers the owner's score below another node's, the group moves regardless of preempt
+  > if a weighted health check or interface lowers the owner's score below another node's, the group moves regardless of preempt; a node that overtakes the owner by its own recovery waits for the preempt delay
 `)
 	sc.node("n1", func(n *NodeView) {
 		n.FitFor = nil
@@ -73,7 +73,7 @@ web priority owner="n3" reason="move" together=[]
   w 0 false: is a witness and never holds a VIP
   > if n3 fails, the group moves to n2
   > the group was moved manually: preempt does not apply until it fails over or is moved again
-  > if a weighted health check or interface lowers the owner's score below another node's, the group moves regardless of preempt
+  > if a weighted health check or interface lowers the owner's score below another node's, the group moves regardless of preempt; a node that overtakes the owner by its own recovery waits for the preempt delay
   > the group must be apart from db, which is moving to n1
 `)
 	sc.want("db=n1:apart")

@@ -155,6 +155,7 @@ func (gen generator) view(s *State) PlacementView {
 			}
 			if gen.chance(trouble) {
 				put(&n.FitFor, g.Name, time.Duration(gen.IntN(4))*time.Second)
+				put(&n.LoweredFor, g.Name, time.Duration(gen.IntN(4))*time.Second)
 			}
 			if s.Assignments[g.Name].Owner == id && gen.chance(trouble/3) {
 				put(&n.Overdue, g.Name, true)

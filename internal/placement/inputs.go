@@ -79,6 +79,8 @@ type Node struct {
 	// EligibleFor holds how long the node has been eligible for each group with a preempt delay, up to the
 	// longest such delay.
 	EligibleFor map[string]time.Duration
+	// LoweredFor is fsm.NodeView.LoweredFor for the same groups, with the same limit.
+	LoweredFor map[string]time.Duration
 }
 
 func (n *Node) lacksValidReport() bool { return n.LacksConfig || n.Outdated }

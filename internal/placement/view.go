@@ -33,7 +33,7 @@ func (in *Inputs) View() fsm.PlacementView {
 func (in *Inputs) ReportedView() fsm.PlacementView {
 	v := fsm.PlacementView{Leader: in.Leader, Nodes: make(map[fsm.InstanceID]fsm.NodeView, len(in.Nodes))}
 	for id, node := range in.Nodes {
-		n := fsm.NodeView{Alive: node.Alive, Stopping: node.Stopping, FitFor: node.EligibleFor}
+		n := fsm.NodeView{Alive: node.Alive, Stopping: node.Stopping, FitFor: node.EligibleFor, LoweredFor: node.LoweredFor}
 		for group, r := range node.Reports {
 			addReport(&n, group, r, in.Owner(group) == id)
 		}

@@ -187,8 +187,8 @@ func healthCheckFindings(
 		out = append(out, f.about(s.Node).formerly(finding.Group))
 	}
 	if len(v.FailingWeighted) > 0 && isOwner {
-		message := fmt.Sprintf("failing on %s, which keeps the group because no other node has a higher effective "+
-			"priority: %s", s.Node, strings.Join(v.FailingWeighted, "; "))
+		message := fmt.Sprintf("failing on %s, which keeps the group until a node with a higher effective priority "+
+			"can take it: %s", s.Node, strings.Join(v.FailingWeighted, "; "))
 		f := newFinding(finding.Check, finding.Warning, message, explainAdvice(v))
 		out = append(out, f.withCode(codeOwnerLowered).about(s.Node))
 	}
