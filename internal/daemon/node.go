@@ -180,6 +180,7 @@ func (n *node) awaitStop(ctx context.Context) error {
 	case <-n.opt.Stop:
 		notify(stoppingMessage(n.document()))
 		n.post(core.Stop{})
+		awaitShutdown(ctx, n.agent.Stopping(), notify)
 		superviseStop(ctx, n.services.hooks, n.services.system.isStopping, notify)
 	case <-ctx.Done():
 	}

@@ -32,6 +32,18 @@ type hookRunner interface {
 	CutShortExpendable()
 }
 
+// awaitShutdown returns when begun is closed or ctx is done. A node may first wait for a starting
+// voter. That wait is shorter than TimeoutStopSec, and awaitShutdown then extends the timeout through
+// send, so that the wait takes no time from the hooks.
+func awaitShutdown(ctx context.Context, begun <-chan struct{}, send func(state string)) {
+	extender := newTimeoutExtender(send)
+	select {
+	case <-begun:
+		extender.Advance()
+	case <-ctx.Done():
+	}
+}
+
 // superviseStop extends the stop timeout through send while hooks are running, until ctx is done.
 //
 // Expendable hooks get no extension while the host is shutting down. systemd then queues most jobs
@@ -60,9 +72,9 @@ func extensionMessage() string {
 	return fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d", stopExtension.Microseconds())
 }
 
-// A timeoutExtender extends systemd's start or stop timeout while the fence makes progress. There
-// is no timer, so that systemd still kills a daemon that is stuck. A timeoutExtender is not safe for
-// concurrent use.
+// A timeoutExtender extends systemd's start or stop timeout while the fence or the shutdown makes
+// progress. There is no timer, so that systemd still kills a daemon that is stuck. A timeoutExtender is
+// not safe for concurrent use.
 type timeoutExtender struct {
 	send func(state string)
 	last time.Time // of the last extension or, before the first one, of the creation

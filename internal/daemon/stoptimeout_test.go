@@ -107,3 +107,23 @@ func parseExtension(t *testing.T, state string) time.Duration {
 	must.Get(fmt.Sscanf(state, "EXTEND_TIMEOUT_USEC=%d", &micros))(t)
 	return time.Duration(micros) * time.Microsecond
 }
+
+// A wait for a starting voter must leave the shutdown its whole timeout, and an ordinary stop must
+// not change the timeout.
+func TestAwaitShutdown(t *testing.T) {
+	for wait, want := range map[time.Duration]time.Duration{0: 0, 8 * time.Second: 8*time.Second + stopExtension} {
+		synctest.Test(t, func(t *testing.T) {
+			start := time.Now()
+			begun := make(chan struct{})
+			time.AfterFunc(wait, func() { close(begun) })
+			var extendedTo time.Duration
+			awaitShutdown(t.Context(), begun, func(state string) {
+				extendedTo = time.Since(start) + parseExtension(t, state)
+			})
+			if took := time.Since(start); took != wait || extendedTo != want {
+				t.Errorf("awaitShutdown returned after %v and extended the timeout to %v, want %v and %v",
+					took, extendedTo, wait, want)
+			}
+		})
+	}
+}

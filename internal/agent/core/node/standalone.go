@@ -96,6 +96,7 @@ func (s *Standalone) handle(ev core.Event) {
 		}
 	case core.Stop:
 		if !s.Shared.Stopping {
+			s.Shared.Emit(core.ShutdownBegun{})
 			s.Shared.StartReleasingAll()
 			s.groups.MarkAllGroupsDirty()
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/protocol"
 	"github.com/quorate/quorate/internal/util/mapsx"
 )
 
@@ -36,6 +37,68 @@ func suggestsRestart(p *core.Peer, r election.Renewal) bool {
 // hasLostReadiness reports whether peer p was ready to vote before the renewal r, and no longer is.
 func hasLostReadiness(p *core.Peer, r election.Renewal) bool {
 	return p.Health.VoterReady && !r.Health.VoterReady
+}
+
+func (c *Clustered) onPeerRestarted(id fsm.InstanceID) {
+	if c.Shared.VoterLog.Last.Has(id) {
+		mapsx.Set(&c.restartHints, id, c.Shared.Now)
+	}
+}
+
+// A voterState says whether a peer's vote counts, or is about to.
+type voterState uint8
+
+const (
+	voterUnavailable voterState = iota // unreachable, stopping, or unready for longer than a start explains
+	voterStarting
+	voterReady
+)
+
+func (c *Clustered) voterStateOf(id fsm.InstanceID) voterState {
+	s := c.Shared
+	hintedAt, hasHint := c.restartHints[id]
+	if hasHint && s.Since(hintedAt) < protocol.LeaderContactWindow {
+		// The last renewal is from the previous process. The new one sends none until the leader has
+		// reached it.
+		return voterStarting
+	}
+	p := s.Peer(id)
+	switch {
+	case hasHint, !s.ReceivesFrom(id), p.Health.Stopping, s.IsUnreadyForTooLong(s.Now, id):
+		return voterUnavailable
+	case !p.Health.VoterReady:
+		return voterStarting // even if the other voters have yet to report that they receive from it
+	case !s.ReachesMajority(s.Now, id):
+		return voterUnavailable
+	}
+	return voterReady
+}
+
+// awaitedVoters returns the names of the starting voters, if the other voters lack a majority without
+// this node only until those are ready. Otherwise it returns nil.
+func (c *Clustered) awaitedVoters() (names []string) {
+	s := c.Shared
+	voters := s.VoterLog.Last
+	if !voters.Has(s.Self.ID) || !s.IsVoterReady(s.Now) {
+		return nil // no majority depends on this node
+	}
+	ready := 0
+	for _, id := range voters.Voters {
+		if id == s.Self.ID {
+			continue
+		}
+		switch c.voterStateOf(id) {
+		case voterReady:
+			ready++
+		case voterStarting:
+			names = append(names, s.NodeName(id))
+		}
+	}
+	if ready >= voters.Majority() || ready+len(names) < voters.Majority() {
+		return nil
+	}
+	slices.Sort(names)
+	return names
 }
 
 // trackIndirect updates indirectSince. It runs on every tick.
