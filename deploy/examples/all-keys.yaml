@@ -145,8 +145,9 @@ vips:
     # every node)
     # priority: {n1: 150, n2: 100}
     # Failback: whether a preferred node takes the group from a healthy owner. A duration enables
-    # preemption once that node has been eligible for so long. With election: vrrp the default is
-    # true. (up to 1h; not with placement: leader; default: false)
+    # preemption once that node has been eligible for so long, or so long after its weighted health
+    # check has recovered. With election: vrrp the default is true. (up to 1h; not with placement:
+    # leader; default: false)
     preempt: false
     # The load that this group adds to its owner, for placement: spread. (1 to 1000; default: 1)
     weight: 1

@@ -73,7 +73,8 @@ var groupKeys = &section{path: "vips.NAME", foreignKeyHints: map[string]string{
 		hint:        "use a shorter delay, or false to disable preemption",
 		constraints: "not with placement: leader",
 		doc: "failback: whether a preferred node takes the group from a healthy owner. A duration enables preemption " +
-			"once that node has been eligible for so long. With election: vrrp the default is true",
+			"once that node has been eligible for so long, or so long after its weighted health check has recovered. " +
+			"With election: vrrp the default is true",
 	},
 	{
 		name:        "weight",
