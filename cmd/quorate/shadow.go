@@ -83,7 +83,7 @@ func runShadow(cmd *cobra.Command, file string, duration time.Duration) error {
 		daemon.ShadowConfig(cfg).Socket)
 	ctx, cancel := context.WithCancel(cmd.Context())
 	defer cancel()
-	stop, cleanup := watchStopSignals(ctx, cancel, log.Logger, duration,
+	stop, cleanup := watchStopSignals(ctx, cancel, nil, log.Logger, duration,
 		syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP)
 	defer cleanup()
 	report, err := daemon.Shadow(ctx, daemon.Options{

@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"os"
 	"slices"
+	"sync"
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/admin"
@@ -180,11 +181,32 @@ func (n *node) awaitStop(ctx context.Context) error {
 	case <-n.opt.Stop:
 		notify(stoppingMessage(n.document()))
 		n.post(core.Stop{})
+		var wg sync.WaitGroup
+		wg.Go(func() { n.endStopDelayOnRequest(ctx) })
 		awaitShutdown(ctx, n.agent.Stopping(), notify)
+		wg.Wait()
 		superviseStop(ctx, n.services.hooks, n.services.system.isStopping, notify)
 	case <-ctx.Done():
 	}
 	return nil
+}
+
+// endStopDelayOnRequest passes a request to end the wait for a starting voter to the agent. It returns
+// when the shutdown begins.
+func (n *node) endStopDelayOnRequest(ctx context.Context) {
+	select {
+	case <-n.agent.StopDelayed():
+	case <-n.agent.Stopping():
+		return
+	case <-ctx.Done():
+		return
+	}
+	select {
+	case <-n.opt.EndStopDelay:
+		n.post(core.Stop{})
+	case <-n.agent.Stopping():
+	case <-ctx.Done():
+	}
 }
 
 // closeSockets closes the cluster ports, the VRRP sockets and the kernel connection, if they are
