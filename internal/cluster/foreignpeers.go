@@ -21,8 +21,9 @@ const (
 )
 
 // listenDuration returns how long a node listens for an existing cluster before it forms a new one.
+// That is at least a lease, because a member may pause for almost that long.
 func listenDuration(lease, renew time.Duration) time.Duration {
-	return max(minListenDuration, min(listenRenewals*renew, 2*lease))
+	return max(minListenDuration, lease, min(listenRenewals*renew, 2*lease))
 }
 
 // A foreignPeerSet holds the addresses of nodes that use this cluster's name and key but are not in
