@@ -17,9 +17,9 @@ func (g *group) listenAgain() {
 	if g.isClusterActiveRouter() {
 		return
 	}
-	g.forgetThatFree()
+	g.requireListening()
 	for _, c := range g.companions {
-		c.forgetThatFree()
+		c.requireListening()
 	}
 }
 
@@ -29,16 +29,24 @@ func (g *group) isClusterActiveRouter() bool {
 	if report, ok := g.peerOwnerReport(); ok && report.HoldsAllVIPs() {
 		return true
 	}
+	if _, isOutranked := g.vrrp.Outranked(); isOutranked {
+		return false
+	}
 	// After a brief loss of carrier, this node's own last advert is still in effect. That is of no use
 	// on a vrrp.interface, whose switch port may block the next adverts while the VIPs are reachable.
 	return g.def.VRRP.Interface == "" && g.announcers.Adverts.HoldsOffBackups(g.shared.Now)
 }
 
-// forgetThatFree makes the next takeover wait for the end of listening. It does not interrupt a group that
+// requireListening makes the next takeover wait for the end of listening. It does not interrupt a group that
 // this node serves.
-func (g *group) forgetThatFree() {
-	if !g.lifecycle.isOpen() {
-		g.conflict.requireProbe()
+func (g *group) requireListening() {
+	if g.lifecycle.isOpen() {
+		return
+	}
+	g.conflict.requireProbe()
+	if g.lifecycle.phase == probing { // the probe may have missed its replies too
+		g.lifecycle.setPhase(waiting)
+		g.MarkDirty()
 	}
 }
 

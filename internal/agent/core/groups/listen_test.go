@@ -101,3 +101,11 @@ func TestListensAfterPause(t *testing.T) {
 		wantWebState(t, s, "after a down interval without adverts", nodestatus.GroupActive)
 	}
 }
+
+func TestListensAfterYieldAndBriefCarrierLoss(t *testing.T) {
+	s := newActiveCompanion(t)
+	s.AdvanceWithPeer(0, time.Second)
+	advanceOutranked(s, 1)
+	loseCarrier(s, "eth0", 100*time.Millisecond)
+	wantListens(t, s, "after a yield and 100 ms without carrier")
+}

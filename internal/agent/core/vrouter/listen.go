@@ -53,8 +53,8 @@ func (v View) shortenListening(vr *VRouter) {
 const maxNextAdvertWait = 3 * time.Second
 
 // NextAdvertWait returns the time in which the next advert of an Active router arrives. A node listens
-// only this long if it needs an advert because the configuration has changed, rather than because it may
-// have missed some.
+// only this long when a change of the configuration replaces a gate, or adds a virtual router to a group
+// that the node serves.
 func NextAdvertWait(interval time.Duration) time.Duration {
 	return min(interval+interval/10, maxNextAdvertWait)
 }
