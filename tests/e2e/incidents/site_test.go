@@ -13,7 +13,6 @@ import (
 
 	"github.com/quorate/quorate/internal/util/slicesx"
 	"github.com/quorate/quorate/tests/e2e/lab"
-	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/tests/testutil/testbin"
 )
@@ -69,10 +68,11 @@ type site struct {
 	lab       *lab.Lab
 	binary    string
 	key       string
-	hosts     []*host // the nodes, of which the first is the owner
-	witness   *host   // nil with three nodes
-	token     string  // of the witness
-	startHook string  // active or before_active
+	hosts     []*host      // the nodes, of which the first is the owner
+	witness   *host        // nil with three nodes
+	shared    *lab.Witness // the program on that host
+	token     string       // of the witness
+	startHook string       // active or before_active
 }
 
 // A host runs a node or the shared witness.
@@ -97,6 +97,7 @@ func newSite(t *testing.T, sh shape) *site {
 	}
 	if sh.hasWitness() {
 		s.witness = s.addHost("witness", 9)
+		s.shared = s.witness.NewWitness(s.binary)
 	}
 	return s
 }
@@ -153,17 +154,7 @@ func (s *site) form() {
 	s.awaitIdleLog()
 }
 
-func (s *site) readToken() {
-	eventually.True(s.t, "the witness prints its token", 0, func() bool {
-		out, err := lab.RunCLIOn(s.t.Context(), s.witness.Host, s.binary, append(s.witnessArgs(), "--token")...)
-		s.token = strings.TrimSpace(string(out))
-		return err == nil
-	})
-}
-
-func (s *site) witnessArgs() []string {
-	return []string{"witness", "--dir", s.witness.dataDir, "--address", s.witness.IPv4.String()}
-}
+func (s *site) readToken() { s.token = must.Get(s.shared.Token(s.t.Context()))(s.t) }
 
 func (h *host) must(err error) {
 	h.site.t.Helper()
@@ -195,14 +186,15 @@ func (h *host) writeConfig() {
 
 func (h *host) start() {
 	s := h.site
-	var args []string
 	if h.isWitness() {
-		args = append([]string{s.binary}, s.witnessArgs()...)
-	} else {
-		h.writeConfig()
-		args = []string{"unshare", "--mount", "sh", "-c", `mount --bind "$0" "$1" && exec "$2" run --config "$3"`,
-			h.path("bin"), s.binDir(), s.binary, h.path("quorate.yaml")}
+		s.shared.Dir = h.dataDir
+		h.must(s.shared.Start())
+		h.daemon = s.shared.Process()
+		return
 	}
+	h.writeConfig()
+	args := []string{"unshare", "--mount", "sh", "-c", `mount --bind "$0" "$1" && exec "$2" run --config "$3"`,
+		h.path("bin"), s.binDir(), s.binary, h.path("quorate.yaml")}
 	h.daemon = must.Get(h.Start(lab.Command{Name: "quorate", Args: args, Nice: lab.PackagedNice}))(s.t)
 }
 

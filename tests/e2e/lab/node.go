@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// A Node is one member of a Cluster.
+// A Node is one member of a Cluster or a Pair.
 type Node struct {
 	Name   string
 	Host   *Host
@@ -242,6 +242,12 @@ func RunCLI(ctx context.Context, binary string, args ...string) ([]byte, error) 
 // RunCLIOn is like RunCLI but runs the command in the network namespace of h. If h is nil, the
 // command runs outside the lab's namespaces.
 func RunCLIOn(ctx context.Context, h *Host, binary string, args ...string) ([]byte, error) {
+	stdout, _, err := runCLIOn(ctx, h, binary, args...)
+	return stdout, err
+}
+
+// runCLIOn is like RunCLIOn, but also returns the standard error.
+func runCLIOn(ctx context.Context, h *Host, binary string, args ...string) (_, _ []byte, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
 	var out, stderr bytes.Buffer
@@ -260,5 +266,5 @@ func RunCLIOn(ctx context.Context, h *Host, binary string, args ...string) ([]by
 		err = fmt.Errorf("quorate %s: %w: %s",
 			strings.Join(args, " "), err, strings.TrimSpace(out.String()+stderr.String()))
 	}
-	return out.Bytes(), err
+	return out.Bytes(), stderr.Bytes(), err
 }

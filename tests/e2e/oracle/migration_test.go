@@ -31,7 +31,7 @@ func TestMixedSteps(t *testing.T) {
 		}
 		apply := func(text string) {
 			n2.writeConfig(text)
-			n2.quorate("apply", n2.path("quorate.yaml"))
+			n2.quorate("apply", n2.node.Config)
 		}
 		n1.startKeepalived()
 		s.importConfs()
@@ -71,7 +71,7 @@ func (s *server) awaitYielded() {
 	s.t.Helper()
 	eventually.True(s.t, "all groups are yielded on "+s.Name, 0, func() bool {
 		var status nodestatus.Status
-		err := lab.GetJSON(s.t.Context(), s.path("socket"), "/v1/status", &status)
+		err := lab.GetJSON(s.t.Context(), s.node.Socket, "/v1/status", &status)
 		return err == nil && len(status.VIPs) > 0 && !slices.ContainsFunc(status.VIPs, func(v nodestatus.VIPStatus) bool {
 			return v.State != nodestatus.GroupYielded
 		})

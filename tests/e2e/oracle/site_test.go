@@ -41,6 +41,7 @@ done
 type site struct {
 	t       *testing.T
 	lab     *lab.Lab
+	pair    *lab.Pair
 	servers [2]*server
 	client  *lab.Host
 	clients []*lab.Client // one for each VIP
@@ -50,7 +51,7 @@ type site struct {
 type server struct {
 	*lab.Host
 	t        *testing.T
-	dir      string
+	node     *lab.Node
 	conf     string // its keepalived.conf
 	imported string // its quorate.yaml, without the edits of a migration step
 	vips     []netip.Addr
@@ -68,19 +69,20 @@ func newSite(t *testing.T, p pair) *site {
 	bin := s.lab.Dir()
 	must.Do(t, os.WriteFile(filepath.Join(bin, "check"), []byte(checkScript), 0o755))
 	must.Do(t, os.WriteFile(filepath.Join(bin, "notify"), []byte(notifyScript), 0o755))
-	for i := range s.servers {
-		h := s.addHost(fmt.Sprint("n", i+1), i+1)
-		srv := &server{Host: h, t: t, dir: filepath.Join(bin, h.Name), conf: p.confOf(i+1, bin), vips: p.vips()}
-		inode, _ := run(t, h, "stat", "-L", "--printf", "%i", "/proc/self/ns/net")
+	s.pair = must.Get(s.lab.NewPair(binary(t)))(t)
+	for i, node := range s.pair.Nodes {
+		h := node.Host
+		must.Do(t, h.AttachToSecondNetwork(i+1))
+		srv := &server{Host: h, t: t, node: node, conf: p.confOf(i+1, bin), vips: p.vips()}
+		inode := run(t, h, "stat", "-L", "--printf", "%i", "/proc/self/ns/net")
 		srv.notifyLog = filepath.Join(bin, "notify."+inode)
-		must.Do(t, os.Mkdir(srv.dir, 0o755))
-		must.Do(t, os.WriteFile(srv.path("keepalived.conf"), []byte(srv.conf), 0o644))
 		must.Do(t, h.ServeEcho())
 		srv.startService()
 		t.Cleanup(srv.stopService)
 		s.servers[i] = srv
 	}
-	s.client = s.addHost("client", 101)
+	s.client = must.Get(s.lab.AddHost("client", 101))(t)
+	must.Do(t, s.client.AttachToSecondNetwork(101))
 	run(t, s.client, "sh", "-ec", keepNeighbours+p.clientSetup)
 	for _, vip := range p.vips() {
 		s.clients = append(s.clients, must.Get(s.client.StartClient(vip, clientPeriod))(t))
@@ -88,15 +90,8 @@ func newSite(t *testing.T, p pair) *site {
 	return s
 }
 
-func (s *site) addHost(name string, n int) *lab.Host {
-	s.t.Helper()
-	h := must.Get(s.lab.AddHost(name, n))(s.t)
-	must.Do(s.t, h.AttachToSecondNetwork(n))
-	return h
-}
-
 // run runs a program on a host, and fails the test if the program fails.
-func run(t *testing.T, h *lab.Host, args ...string) (stdout, stderr string) {
+func run(t *testing.T, h *lab.Host, args ...string) (stdout string) {
 	t.Helper()
 	var out, errOut strings.Builder
 	cmd := exec.CommandContext(t.Context(), args[0], args[1:]...)
@@ -106,7 +101,7 @@ func run(t *testing.T, h *lab.Host, args ...string) (stdout, stderr string) {
 	if err := cmd.Wait(); err != nil {
 		t.Fatalf("%s# %s: %v\n%s%s", h.Name, strings.Join(args, " "), err, &out, &errOut)
 	}
-	return out.String(), errOut.String()
+	return out.String()
 }
 
 // offeredRoutes matches the routes that the import report tells the operator to add.
@@ -116,35 +111,15 @@ var offeredRoutes = regexp.MustCompile(`routes: \[.*?\]`)
 // servers.
 func (s *site) importConfs() {
 	s.t.Helper()
-	t, quorate := s.t, binary(s.t)
-	key := filepath.Join(s.lab.Dir(), "cluster.key")
-	run(t, s.client, quorate, "keygen", "--out", key)
-	token := s.startWitness()
-	for _, srv := range s.servers {
-		text, report := run(t, srv.Host, quorate, "import", "--node", srv.Name, "--witness", token,
-			"--peers", "n1=10.0.0.1,n2=10.0.0.2",
-			s.servers[0].path("keepalived.conf"), s.servers[1].path("keepalived.conf"))
-		if routes := offeredRoutes.FindString(report); routes != "" {
+	imports := must.Get(s.pair.Import(s.t.Context(), [2]string{s.servers[0].conf, s.servers[1].conf}))(s.t)
+	for i, srv := range s.servers {
+		text := imports[i].Config
+		if routes := offeredRoutes.FindString(imports[i].Report); routes != "" {
 			text = strings.Replace(text, "    vrrp:\n", "    "+routes+"\n    vrrp:\n", 1)
 		}
-		srv.imported = strings.Replace(text, "/etc/quorate/cluster.key", key, 1) +
-			fmt.Sprintf("lease: %s\ndata_dir: %s\nsocket: %s\n", lease, srv.path("data"), srv.path("socket"))
+		srv.imported = text + fmt.Sprintf("lease: %s\n", lease)
 		srv.writeConfig(srv.imported)
 	}
-}
-
-func (s *site) startWitness() (token string) {
-	s.t.Helper()
-	h := must.Get(s.lab.AddHost("n3", 3))(s.t)
-	args := []string{"witness", "--dir", filepath.Join(s.lab.Dir(), "witness"), "--address", h.IPv4.String()}
-	command := append([]string{binary(s.t)}, args...)
-	must.Get(h.Start(lab.Command{Name: "witness", Args: command, Nice: lab.PackagedNice}))(s.t)
-	eventually.True(s.t, "the witness prints its token", 0, func() bool {
-		out, err := lab.RunCLIOn(s.t.Context(), h, binary(s.t), append(args, "--token")...)
-		token = strings.TrimSpace(string(out))
-		return err == nil
-	})
-	return token
 }
 
 // startImported imports the files, and starts quorate on both servers.
@@ -162,11 +137,9 @@ func (s *site) startBoth(start func(*server)) {
 	start(s.servers[1])
 }
 
-func (s *server) path(name string) string { return filepath.Join(s.dir, name) }
-
 func (s *server) writeConfig(text string) {
 	s.t.Helper()
-	must.Do(s.t, os.WriteFile(s.path("quorate.yaml"), []byte(text), 0o644))
+	must.Do(s.t, os.WriteFile(s.node.Config, []byte(text), 0o644))
 }
 
 func (s *server) startKeepalived() {
@@ -177,8 +150,8 @@ func (s *server) startKeepalived() {
 
 func (s *server) startQuorate() {
 	s.t.Helper()
-	args := []string{binary(s.t), "run", "--config", s.path("quorate.yaml")}
-	s.daemon = must.Get(s.Start(lab.Command{Name: "quorate", Args: args, Nice: lab.PackagedNice}))(s.t)
+	must.Do(s.t, s.node.Start())
+	s.daemon = s.node.Process()
 	s.restart = s.startQuorate
 }
 
@@ -191,7 +164,7 @@ func (s *server) stopDaemon() {
 func (s *server) quorate(args ...string) {
 	s.t.Helper()
 	must.Do(s.t, s.Lab().RetryTransient(s.t.Context(), func() error {
-		_, err := lab.RunCLIOn(s.t.Context(), s.Host, binary(s.t), append(args, "--socket", s.path("socket"))...)
+		_, err := lab.RunCLIOn(s.t.Context(), s.Host, binary(s.t), append(args, "--socket", s.node.Socket)...)
 		return err
 	}))
 }

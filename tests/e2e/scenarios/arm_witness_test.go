@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"os/exec"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -88,21 +87,14 @@ func checkWitnessRuns(t *testing.T, witness *lab.Process) {
 // use it.
 func startSharedARMWitness(t *testing.T, c *lab.Cluster) *lab.Process {
 	t.Helper()
-	n := c.Nodes[2]
-	address := n.Host.IPv4.String() + ":7950"
-	witness := startEmulated(t, n.Host, "witness", "--address", address, "--dir", n.Data)
-	binary := must.Get(buildARM())(t)
-	var token string
-	waitUntil(t, "the witness prints its token", maxStall, func() bool {
-		checkWitnessRuns(t, witness)
-		out, err := lab.RunCLIOn(t.Context(), n.Host, "qemu-arm", binary, "witness", "--token", "--dir", n.Data)
-		token = strings.TrimSpace(string(out))
-		return err == nil
-	})
+	w := c.Nodes[2].Host.NewWitness(emulatedARM(t)...)
+	must.Do(t, w.Start())
+	checkLogAtEnd(t, w.Process())
+	token := must.Get(w.Token(t.Context()))(t)
 	for _, server := range c.Nodes[:2] {
-		editConfig(t, server, ", "+address+"]", fmt.Sprintf("]\nwitness: %q", token))
+		editConfig(t, server, fmt.Sprintf(", %s]", w.Address), fmt.Sprintf("]\nwitness: %q", token))
 	}
-	return witness
+	return w.Process()
 }
 
 // startDedicatedARMWitness runs the third node with `role: witness`.
@@ -111,19 +103,25 @@ func startDedicatedARMWitness(t *testing.T, c *lab.Cluster) *lab.Process {
 	n := c.Nodes[2]
 	// qemu-user does not implement the bpf system call.
 	editConfig(t, n, "vips:", "role: witness\nfence: lifetime\nvips:")
-	return startEmulated(t, n.Host, "run", "--config", n.Config)
+	args := append(emulatedARM(t), "run", "--config", n.Config)
+	p := must.Get(n.Host.Start(lab.Command{Name: "witness", Args: args, Nice: lab.PackagedNice}))(t)
+	checkLogAtEnd(t, p)
+	return p
 }
 
-// startEmulated starts the ARM build on an emulated ARMv5 CPU, the oldest that it supports.
-func startEmulated(t *testing.T, h *lab.Host, args ...string) *lab.Process {
+// emulatedARM returns the command line that runs the ARM build on an emulated ARMv5 CPU, the oldest
+// that it supports.
+func emulatedARM(t *testing.T) []string {
 	t.Helper()
-	emulator := []string{"qemu-arm", "-cpu", "arm926", must.Get(buildARM())(t)}
-	p := must.Get(h.Start(lab.Command{Name: "witness", Args: append(emulator, args...), Nice: lab.PackagedNice}))(t)
+	return []string{"qemu-arm", "-cpu", "arm926", must.Get(buildARM())(t)}
+}
+
+// checkLogAtEnd fails the test if the witness panics, and prints its log if the test fails.
+func checkLogAtEnd(t *testing.T, p *lab.Process) {
 	t.Cleanup(func() {
 		checkNoPanic(t, p)
 		if t.Failed() {
 			t.Logf("log of the witness:\n%s", readLog(t, p))
 		}
 	})
-	return p
 }

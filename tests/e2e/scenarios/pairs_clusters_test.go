@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/netip"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -91,25 +90,18 @@ func newPairCluster(t *testing.T, r row) *pairCluster {
 // startWitness starts a shared witness on the last host, and returns its witness token.
 func (c *pairCluster) startWitness(t *testing.T) (token string) {
 	h := c.nodes[2].Host
-	dir := filepath.Join(c.dir, "witness")
 	c.nodes = c.nodes[:2]
-	must.Get(h.Start(lab.Command{
-		Name: "witness",
-		Args: []string{c.binary, "witness", "--address", c.address(h), "--dir", dir},
-	}))(t)
-	waitUntil(t, "the witness prints its token", 5*time.Second, func() bool {
-		out, err := lab.RunCLIOn(t.Context(), h, c.binary, "witness", "--token", "--dir", dir)
-		token = strings.TrimSpace(string(out))
-		return err == nil && token != ""
-	})
-	return token
+	w := h.NewWitness(c.binary)
+	w.Address = c.address(h)
+	must.Do(t, w.Start())
+	return must.Get(w.Token(t.Context()))(t)
 }
 
-func (c *pairCluster) address(h *lab.Host) string {
+func (c *pairCluster) address(h *lab.Host) netip.AddrPort {
 	if c.row["family"] == "IPv6 between the nodes" {
-		return netip.AddrPortFrom(h.IPv6, 7950).String()
+		return netip.AddrPortFrom(h.IPv6, 7950)
 	}
-	return netip.AddrPortFrom(h.IPv4, 7950).String()
+	return netip.AddrPortFrom(h.IPv4, 7950)
 }
 
 // addresses returns the VIPs of group number i.
