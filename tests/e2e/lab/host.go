@@ -165,21 +165,28 @@ func (h *Host) attachToBridge(virtio bool) error {
 	if err != nil {
 		return err
 	}
-	return h.ns.do(func() (err error) {
-		if h.nl, err = netlink.NewHandle(unix.NETLINK_ROUTE); err != nil {
+	return h.ns.do(func() error {
+		if err := h.configureLinks(); err != nil {
 			return err
 		}
-		eth0 := namedLink("eth0")
-		err = errors.Join(h.nl.LinkSetUp(namedLink("lo")), h.nl.AddrAdd(eth0, lanAddr(h.IPv4)),
-			h.nl.AddrAdd(eth0, lanAddr(h.IPv6)), h.nl.LinkSetUp(eth0))
-		if err != nil {
-			return err
-		}
-		if h.ifi, err = net.InterfaceByName("eth0"); err == nil {
-			h.MAC = toMAC(h.ifi.HardwareAddr)
-		}
-		return err
+		h.MAC = toMAC(h.ifi.HardwareAddr)
+		return nil
 	})
+}
+
+// configureLinks gives eth0 its addresses, and sets it and lo up. It must run in the host's namespace.
+func (h *Host) configureLinks() (err error) {
+	if h.nl, err = netlink.NewHandle(unix.NETLINK_ROUTE); err != nil {
+		return err
+	}
+	eth0 := namedLink("eth0")
+	err = errors.Join(h.nl.LinkSetUp(namedLink("lo")), h.nl.AddrAdd(eth0, lanAddr(h.IPv4)),
+		h.nl.AddrAdd(eth0, lanAddr(h.IPv6)), h.nl.LinkSetUp(eth0))
+	if err != nil {
+		return err
+	}
+	h.ifi, err = net.InterfaceByName("eth0")
+	return err
 }
 
 // namedLink returns a netlink.Link with only its name set. The netlink package looks up the index

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -12,7 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 )
 
@@ -113,15 +111,6 @@ func (h *SystemdHost) PowerOn() (err error) {
 	return err
 }
 
-// plugIn creates the host's eth0, which stays down until systemd-networkd configures it.
-func (h *SystemdHost) plugIn() error {
-	thread, err := h.prepareNamespace()
-	if err != nil {
-		return err
-	}
-	return h.lab.bridge.do(func() error { return h.addVeth(thread, net.HardwareAddr(h.MAC[:])) })
-}
-
 // WaitBooted waits until systemd has started all enabled units, and the network is up.
 func (h *SystemdHost) WaitBooted(ctx context.Context) error {
 	if err := h.awaitBoot(ctx, h.nspawn, h.findSystemd); err != nil {
@@ -180,9 +169,5 @@ func (h *SystemdHost) WaitOff() error {
 	}
 	h.initPID = 0
 	h.enter = enterOffHost
-	unplug := func() error { return netlink.LinkDel(namedLink(h.port)) }
-	if err := errors.Join(h.lab.bridge.do(unplug), h.cgroup.removeTree(), h.ns.recreate()); err != nil {
-		return fmt.Errorf("power off %s: %w", h.Name, err)
-	}
-	return nil
+	return errors.Join(h.PowerOff(), h.cgroup.removeTree())
 }

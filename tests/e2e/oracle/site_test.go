@@ -13,10 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/vishvananda/netlink"
-
 	"github.com/quorate/quorate/tests/e2e/lab"
-	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -193,13 +190,7 @@ func (s *server) powerOff() {
 func (s *server) powerOn() {
 	s.t.Helper()
 	must.Do(s.t, errors.Join(s.Replug(), s.ReplugSecondNetwork()))
-	// As under systemd, the daemon starts when the network is up. The kernel can take a second to say so.
-	eventually.True(s.t, "both interfaces of "+s.Name+" are up", 0, func() bool {
-		return s.isUp("eth0") && s.isUp("eth1")
-	})
+	// As under systemd, the daemon starts when the network is up.
+	must.Do(s.t, errors.Join(s.WaitLinkUp(s.t.Context(), "eth0"), s.WaitLinkUp(s.t.Context(), "eth1")))
 	s.restart()
-}
-
-func (s *server) isUp(name string) bool {
-	return must.Get(s.Netlink().LinkByName(name))(s.t).Attrs().OperState == netlink.OperUp
 }
