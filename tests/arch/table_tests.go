@@ -63,6 +63,11 @@ var testPackages = []packageSpec{
 		purpose: "one real cluster beside keepalived, for make test",
 	},
 	{
+		path:    "tests/e2e/year",
+		layer:   layerTests,
+		purpose: "everyday events for a keepalived pair and its import, shared by the oracle and make bench",
+	},
+	{
 		path:    "tests/sim",
 		layer:   layerTests,
 		purpose: "a deterministic cluster simulator with fault injection",

@@ -2,7 +2,8 @@
 // it replaces. Both pairs get the same faults at the same time, and real keepalived provides the expected
 // results. The tests need root and keepalived, and belong to the long tier.
 //
-// Each archive in testdata describes one pair:
+// TestOrdinaryYear takes its pair and its events from package year. For the other tests, each archive in
+// testdata describes one pair:
 //
 //   - keepalived.conf is the file of both hosts. <A|B> stands for A on n1 and for B on n2, and BIN for the
 //     directory of the scripts check and notify.

@@ -1,6 +1,7 @@
 package oracle
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"slices"
@@ -22,15 +23,26 @@ var build = sync.OnceValues(func() (string, error) { return testbin.Build(buildD
 
 func binary(t *testing.T) string { return must.Get(build())(t) }
 
-// All pairs of a test run at once, because they mostly wait for timers.
-func TestMain(m *testing.M) { os.Exit(lab.RunTests(m, 16, &buildDir)) }
+func TestMain(m *testing.M) {
+	if err := lab.RaisePriority(); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+	// All pairs of a test run at once, because they mostly wait for timers.
+	os.Exit(lab.RunTests(m, 16, &buildDir))
+}
 
-// forEachPair runs a parallel subtest for each pair.
-func forEachPair(t *testing.T, test func(*testing.T, pair)) {
+// requireKeepalived skips the test outside the long tier, or if keepalived is missing.
+func requireKeepalived(t *testing.T) {
 	tier.Long(t)
 	if _, err := exec.LookPath("keepalived"); err != nil {
 		t.Skip("keepalived is not installed (apt-get install keepalived)")
 	}
+}
+
+// forEachPair runs a parallel subtest for each pair.
+func forEachPair(t *testing.T, test func(*testing.T, pair)) {
+	requireKeepalived(t)
 	for _, p := range readPairs(t) {
 		t.Run(p.name, func(t *testing.T) {
 			t.Parallel()

@@ -1,0 +1,52 @@
+package year
+
+import (
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
+
+	"github.com/quorate/quorate/tests/e2e/lab"
+)
+
+func TestTotalOutage(t *testing.T) {
+	const ms = lab.Instant(time.Millisecond)
+	replies := []lab.Instant{200 * ms, 350 * ms, 650 * ms, 700 * ms}
+	if got, want := totalOutage(replies, 0, 1100*ms), (200+300+400)*time.Millisecond; got != want {
+		t.Errorf("totalOutage(%v, 0, 1.1 s) = %v, want %v", replies, got, want)
+	}
+}
+
+func TestUnexcusedLoss(t *testing.T) {
+	keepalived := Result{Outage: second, Broken: 1, Scripts: map[string]int{"n1 backup": 1, "n2 master": 1}}
+	tests := map[string]struct {
+		quorate   Result
+		exception Exception
+		want      Loss
+	}{
+		"equal":                {quorate: keepalived},
+		"better":               {},
+		"within the margin":    {quorate: Result{Outage: second + OutageMargin}},
+		"longer outage":        {quorate: Result{Outage: 2 * second}, want: Loss{Outage: second}},
+		"additional break":     {quorate: Result{Broken: 2}, want: Loss{Broken: 1}},
+		"excused altogether":   {quorate: Result{Outage: 9 * second, Broken: 2}, exception: noMajority},
+		"excused to be down":   {quorate: Result{StaysDown: true}, exception: staleHost},
+		"must not remain down": {quorate: Result{StaysDown: true}, exception: coldStart, want: Loss{StaysDown: true}},
+		"script on the other host": {
+			quorate: Result{Scripts: map[string]int{"n1 master": 1}},
+			want:    Loss{Scripts: []string{"n1 master"}},
+		},
+		"only one script is excused": {
+			quorate:   Result{Broken: 2, Scripts: map[string]int{"n1 backup": 3}},
+			exception: stopHook,
+			want:      Loss{Broken: 1, Scripts: []string{"n1 backup"}},
+		},
+	}
+	for name, tt := range tests {
+		got := tt.exception.Unexcused(Compare(keepalived, tt.quorate))
+		if diff := cmp.Diff(tt.want, got, cmpopts.EquateEmpty()); diff != "" {
+			t.Errorf("%s: the unexcused loss differs (-want +got):\n%s", name, diff)
+		}
+	}
+}
