@@ -1,10 +1,10 @@
 // Command bench benchmarks quorate against real keepalived and FRR in network namespaces on one
 // machine.
 //
-// All contenders use the same heartbeat interval, undergo the same faults, and are measured by the
-// same probe, which sends an ARP request for the VIP every millisecond. The results are written to
-// out/bench.json and out/bench.svg and, with -page, to a page of the manual. The exit code is 0
-// unless quorate had two owners or a measurement could not be made.
+// All contenders undergo the same faults, and are measured in the same way; see
+// docs/maintainers/benchmarks.md. The results are written to out/bench.json and out/bench.svg and,
+// with -page, to a page of the manual. The exit code is 0 unless quorate had two owners or a
+// measurement could not be made.
 package main
 
 import (
@@ -18,6 +18,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -134,13 +135,12 @@ type benchmark struct {
 	minRuns   int // per fault
 	largeSize hostSize
 	logDir    string
-	labs      int // number of labs created so far
+	labs      atomic.Int64 // number of labs created so far
 }
 
 // newLab creates a lab whose logs are kept until the benchmark ends.
 func (b *benchmark) newLab() (*lab.Lab, error) {
-	b.labs++
-	dir := filepath.Join(b.logDir, strconv.Itoa(b.labs))
+	dir := filepath.Join(b.logDir, strconv.FormatInt(b.labs.Add(1), 10))
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		return nil, err
 	}
@@ -156,17 +156,18 @@ type part struct {
 
 func (b *benchmark) parts() []part {
 	return []part{
-		{"one address, at the heartbeat of the default lease", 0.15, b.faultsAt(baseHeartbeat)},
-		{toleranceTitle, 0.22, b.tolerance},
-		{"one address, at a heartbeat of 50 ms", 0.28, b.faultsAt(fastHeartbeat)},
-		{cableTitle, 0.32, b.cable},
-		{disksTitle, 0.38, b.disks},
-		{"idle", 0.49, b.idle},
-		{"many addresses", 0.56, b.takeOvers},
-		{"a routed fabric", 0.63, b.fabric},
-		{packetsTitle, 0.66, b.packets},
-		{largeTitle, 0.76, b.large},
-		{connectionsTitle, 0.88, b.connections},
+		{"one address, at the heartbeat of the default lease", 0.11, b.faultsAt(baseHeartbeat)},
+		{toleranceTitle, 0.18, b.tolerance},
+		{"one address, at a heartbeat of 50 ms", 0.24, b.faultsAt(fastHeartbeat)},
+		{cableTitle, 0.27, b.cable},
+		{disksTitle, 0.31, b.disks},
+		{"idle", 0.42, b.idle},
+		{"many addresses", 0.48, b.takeOvers},
+		{"a routed fabric", 0.54, b.fabric},
+		{packetsTitle, 0.57, b.packets},
+		{largeTitle, 0.67, b.large},
+		{connectionsTitle, 0.78, b.connections},
+		{yearTitle, 0.94, b.year},
 		{pausesTitle, 1, b.pauses},
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quorate/quorate/tests/e2e/year"
 	"github.com/quorate/quorate/vipctl/kernel"
 )
 
@@ -33,6 +34,7 @@ type report struct {
 	Machine machine      `json:"machine"`
 	Took    string       `json:"took"`
 	Series  []Series     `json:"series"`
+	Year    []yearTrial  `json:"year,omitempty"`
 	Pauses  []pauseTrial `json:"pauses,omitempty"`
 	Moves   []moveTrial  `json:"moves,omitempty"`
 	Cable   []Series     `json:"cable,omitempty"`
@@ -116,6 +118,11 @@ func (r *report) splitBrainError() error {
 		if (t.Who == nameQuorate || t.Who == nameKeepConnections) && t.TwoOwnersMS > 0 {
 			errs = append(errs, fmt.Errorf("%s, %s: two owners for %s",
 				t.Who, t.What, formatValue(t.TwoOwnersMS, "ms")))
+		}
+	}
+	for _, t := range r.Year {
+		if t.Who == year.Quorate && t.TwoOwners > 0 {
+			errs = append(errs, fmt.Errorf("%s: two owners for %s", t.What, formatValue(millis(t.TwoOwners), "ms")))
 		}
 	}
 	for _, t := range r.Moves {

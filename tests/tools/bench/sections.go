@@ -10,6 +10,8 @@ import (
 )
 
 var (
+	//go:embed year.tmpl
+	yearText string
 	//go:embed cable.tmpl
 	cableText string
 	//go:embed disks.tmpl
@@ -36,6 +38,7 @@ type section struct {
 }
 
 var sections = []section{
+	{yearTitle, yearText, (*report).yearTable, (*report).yearRuns},
 	{cableTitle, cableText, (*report).cableTable, (*report).cableRuns},
 	{disksTitle, disksText, (*report).diskTable, (*report).diskRuns},
 	{connectionsTitle, connectionsText, (*report).moveTable, (*report).moveRuns},

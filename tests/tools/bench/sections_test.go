@@ -5,7 +5,9 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/quorate/quorate/tests/e2e/year"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -16,6 +18,13 @@ func TestWritePage_oneSection(t *testing.T) {
 		results report
 		want    string
 	}{
+		yearTitle: {
+			report{Year: []yearTrial{
+				{Who: year.Keepalived, What: year.Events[0].Name, Result: year.Result{Outage: 98700 * time.Millisecond}},
+				{Who: year.Quorate, What: year.Events[0].Name},
+			}},
+			"98.7 s",
+		},
 		cableTitle: {
 			report{Cable: []Series{{Who: nameOwnerLeads, Values: []float64{987}}}},
 			"987 ms (987–987)",
