@@ -2,7 +2,6 @@ package oracle
 
 import (
 	"errors"
-	"fmt"
 	"net"
 	"net/netip"
 	"os"
@@ -30,8 +29,6 @@ const (
 done
 `
 	clientPeriod = 100 * time.Millisecond
-	// lease rides out the stalls of a busy machine, and still suits an advert interval of 1 s.
-	lease = "750ms"
 )
 
 // A site has two servers and a client on two LANs. Each server runs keepalived or quorate.
@@ -114,7 +111,7 @@ func (s *site) importConfs() {
 		if routes := offeredRoutes.FindString(imports[i].Report); routes != "" {
 			text = strings.Replace(text, "    vrrp:\n", "    "+routes+"\n    vrrp:\n", 1)
 		}
-		srv.imported = text + fmt.Sprintf("lease: %s\n", lease)
+		srv.imported = text
 		srv.writeConfig(srv.imported)
 	}
 }
