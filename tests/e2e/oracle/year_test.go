@@ -12,7 +12,7 @@ import (
 )
 
 // justAfterAdvert is the phase at which the events start. keepalived then tolerates the longest
-// pause, so it is hardest to match, and its results do not vary.
+// pause of its master, so no run lets quorate off by chance.
 const justAfterAdvert = 0.05
 
 // TestOrdinaryYear subjects a keepalived pair and its import to each event of package year. quorate

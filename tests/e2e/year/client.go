@@ -2,38 +2,39 @@ package year
 
 import (
 	"context"
+	"errors"
 	"net"
 	"net/netip"
 	"slices"
 	"sync"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/quorate/quorate/tests/e2e/lab"
 )
 
 const (
 	requestInterval = 25 * time.Millisecond
-	// requestTimeout limits a request on a new connection, so that TCP's backoff does not add to
-	// the outage.
-	requestTimeout = 80 * time.Millisecond
+	// connectTimeout is shorter than TCP's retransmission timeout, whose backoff would add to the outage.
+	connectTimeout = 80 * time.Millisecond
 	// idleTimeout is how long the client waits on its lasting connection before it gives up.
 	idleTimeout = 20 * time.Second
 )
 
-var service = netip.AddrPortFrom(lab.VIP4.Addr(), lab.EchoPort).String()
+var service = netip.AddrPortFrom(lab.VIP4.Addr(), lab.EchoPort)
 
-// A client uses the VIP in two ways: with a new connection for each request, which shows the outage,
-// and with a lasting connection, which it replaces when it breaks.
+// A client uses the VIP in two ways. It keeps opening new connections, which shows the outage. It
+// also sends messages on a lasting connection, which it replaces when it breaks.
 type client struct {
-	served  timeline // replies on new connections
-	echoed  timeline // replies on the lasting connection
-	broken  timeline // ends of lasting connections
-	running sync.WaitGroup
+	connected, failed timeline // of new connections
+	echoed, broken    timeline // of the lasting connection
+	running           sync.WaitGroup
 }
 
 // start runs the client on h until ctx is cancelled.
 func (c *client) start(ctx context.Context, h *lab.Host) error {
-	for _, use := range []func(context.Context){c.requestOnce, c.useLastingConnection} {
+	for _, use := range []func(context.Context){c.connectOnce, c.useLastingConnection} {
 		entered := make(chan error)
 		c.running.Go(func() {
 			err := h.EnterNamespace()
@@ -49,21 +50,32 @@ func (c *client) start(ctx context.Context, h *lab.Host) error {
 	return nil
 }
 
-func (c *client) requestOnce(context.Context) {
-	conn, err := net.DialTimeout("tcp4", service, requestTimeout)
+// connectOnce opens a connection and resets it. It uses a blocking socket, so that only the kernel
+// decides the result. A timeout of package net would also expire when this process stalls.
+func (c *client) connectOnce(context.Context) {
+	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
+		c.failed.addNow()
 		return
 	}
-	defer func() { _ = conn.Close() }()
-	if echo(conn, requestTimeout) == nil {
-		c.served.addNow()
+	defer func() { _ = unix.Close(fd) }()
+	timeout := unix.NsecToTimeval(connectTimeout.Nanoseconds())
+	err = errors.Join(
+		unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_SNDTIMEO, &timeout),
+		unix.SetsockoptLinger(fd, unix.SOL_SOCKET, unix.SO_LINGER, &unix.Linger{Onoff: 1}),
+		unix.Connect(fd, &unix.SockaddrInet4{Addr: service.Addr().As4(), Port: int(service.Port())}),
+	)
+	switch {
+	case err == nil:
+		c.connected.addNow()
+	case !errors.Is(err, unix.EINTR):
+		c.failed.addNow()
 	}
-	_ = conn.(*net.TCPConn).SetLinger(0) // a reset leaves no socket behind on either host
 }
 
 // useLastingConnection opens a connection, and returns when it has broken.
 func (c *client) useLastingConnection(ctx context.Context) {
-	conn, err := net.DialTimeout("tcp4", service, requestTimeout)
+	conn, err := net.DialTimeout("tcp4", service.String(), connectTimeout)
 	if err != nil {
 		return
 	}
@@ -71,7 +83,7 @@ func (c *client) useLastingConnection(ctx context.Context) {
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
 	defer stop()
 	used := false
-	for echo(conn, idleTimeout) == nil {
+	for echo(conn) == nil {
 		used = true
 		c.echoed.addNow()
 		time.Sleep(requestInterval)
@@ -82,8 +94,8 @@ func (c *client) useLastingConnection(ctx context.Context) {
 }
 
 // echo sends one byte and waits for the reply.
-func echo(conn net.Conn, timeout time.Duration) error {
-	if err := conn.SetDeadline(time.Now().Add(timeout)); err != nil {
+func echo(conn net.Conn) error {
+	if err := conn.SetDeadline(time.Now().Add(idleTimeout)); err != nil {
 		return err
 	}
 	message := []byte{0}

@@ -33,8 +33,9 @@ var (
 	coldStart = Exception{Reason: "cold start"}
 	// keepalived runs only notify_stop when it is stopped, and this pair has none.
 	stopHook = Exception{Reason: "`backup` hook at shutdown", Script: "n1 backup"}
-	// The host that returns has missed entries of the Raft log, and the witness cannot lead.
-	staleHost = Exception{Reason: "outdated Raft log", StaysDown: true}
+	// If the Raft log has grown while the returning host was off, that host cannot be elected. It
+	// grows with each new owner or leader. Otherwise the event is an ordinary cold start.
+	staleHost = Exception{Reason: "cold start or outdated log", StaysDown: true}
 )
 
 const second = time.Second

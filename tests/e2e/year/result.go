@@ -10,13 +10,8 @@ import (
 	"github.com/quorate/quorate/tests/e2e/lab"
 )
 
-const (
-	// maxReplyGap is the longest time between two replies that is no outage. It allows for one
-	// request that times out.
-	maxReplyGap = 150 * time.Millisecond
-	// OutageMargin is how much longer than keepalived's an outage may be without counting as worse.
-	OutageMargin = 500 * time.Millisecond
-)
+// OutageMargin is how much longer than keepalived's an outage may be without counting as worse.
+const OutageMargin = 500 * time.Millisecond
 
 // A Result is what a client and an operator saw of one event.
 type Result struct {
@@ -27,13 +22,13 @@ type Result struct {
 	TwoOwners time.Duration  `json:"two_owners_ns"`
 }
 
-// totalOutage returns the sum of the gaps in [from, to] that exceed maxReplyGap. replies must be in
-// ascending order.
-func totalOutage(replies []lab.Instant, from, to lab.Instant) (total time.Duration) {
+// totalOutage adds up those gaps between successes in [from, to] that contain a failure. In the
+// others the client itself has stalled, or all was well. Both lists must be in ascending order.
+func totalOutage(successes, failures []lab.Instant, from, to lab.Instant) (total time.Duration) {
 	previous := from
-	for _, at := range slices.Concat(replies, []lab.Instant{to}) {
-		if gap := at.Sub(previous); gap > maxReplyGap {
-			total += gap
+	for _, at := range slices.Concat(successes, []lab.Instant{to}) {
+		if next, _ := slices.BinarySearch(failures, previous); next < len(failures) && failures[next] < at {
+			total += at.Sub(previous)
 		}
 		previous = at
 	}

@@ -11,10 +11,10 @@ import (
 )
 
 func TestTotalOutage(t *testing.T) {
-	const ms = lab.Instant(time.Millisecond)
-	replies := []lab.Instant{200 * ms, 350 * ms, 650 * ms, 700 * ms}
-	if got, want := totalOutage(replies, 0, 1100*ms), (200+300+400)*time.Millisecond; got != want {
-		t.Errorf("totalOutage(%v, 0, 1.1 s) = %v, want %v", replies, got, want)
+	successes := []lab.Instant{20, 30, 500, 600, 610}
+	failures := []lab.Instant{10, 530, 560, 650} // none between 30 and 500
+	if got, want := totalOutage(successes, failures, 0, 700), time.Duration(20+100+90); got != want {
+		t.Errorf("totalOutage(%v, %v, 0, 700) = %v, want %v", successes, failures, got, want)
 	}
 }
 

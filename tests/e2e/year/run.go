@@ -90,7 +90,7 @@ func (s *Site) record(ctx context.Context, e Event) (Result, error) {
 func (s *Site) resultSince(from lab.Instant) (Result, error) {
 	to := lab.Now()
 	result := Result{
-		Outage:  totalOutage(s.client.served.between(from, to), from, to),
+		Outage:  totalOutage(s.client.connected.between(from, to), s.client.failed.between(from, to), from, to),
 		Broken:  len(s.client.broken.between(from, to)),
 		Scripts: map[string]int{},
 	}
@@ -101,11 +101,11 @@ func (s *Site) resultSince(from lab.Instant) (Result, error) {
 	return result, err
 }
 
-// staysDown reports whether the client gets no reply within downTime.
+// staysDown reports whether the client cannot connect within downTime.
 func (s *Site) staysDown(ctx context.Context) bool {
 	from := lab.Now()
 	for lab.Now().Sub(from) < downTime && lab.Sleep(ctx, pollInterval) == nil {
-		if len(s.client.served.between(from, lab.Now())) > 0 {
+		if len(s.client.connected.between(from, lab.Now())) > 0 {
 			return false
 		}
 	}
@@ -141,7 +141,7 @@ func (s *Site) checkSteady(ctx context.Context) error {
 	if got := lab.Owners(s.Probe.TraceBetween(from, to).Replies, from, to); !slices.Equal(got, []string{want.Name}) {
 		return fmt.Errorf("%v reply to ARP for the VIP, want only %s", got, want.Name)
 	}
-	if len(s.client.served.between(from, to)) == 0 || len(s.client.echoed.between(from, to)) == 0 {
+	if len(s.client.connected.between(from, to)) == 0 || len(s.client.echoed.between(from, to)) == 0 {
 		return fmt.Errorf("%s holds the VIP, but the client gets no replies", want.Name)
 	}
 	if s.contender == Keepalived || slices.ContainsFunc(s.hosts[:], func(h *host) bool { return h.isOff }) {

@@ -79,7 +79,7 @@ func (b *benchmark) yearRounds(ctx context.Context, phases []float64) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	b.logf("  finished %s of each event", pluralize(len(phases), "run"))
+	b.logf("  finished the runs at the phases %v", phases)
 	return errors.Join(errs...)
 }
 
