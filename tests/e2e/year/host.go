@@ -3,6 +3,7 @@ package year
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/quorate/quorate/tests/e2e/lab"
 )
@@ -21,6 +22,8 @@ func (h *host) startDaemon() (err error) {
 	}
 	return err
 }
+
+func (h *host) stopDaemon() error { return h.daemon.Stop(10 * time.Second) }
 
 // signal calls f for the host's daemon, if it has one.
 func (h *host) signal(f func(*lab.Process) error) error {

@@ -26,16 +26,22 @@ const (
 	downTime = 20 * time.Second
 )
 
+// Conditions are what an event finds by chance in real life, and a run fixes.
+type Conditions struct {
+	// Phase is the time from the last advert to the event, as a fraction of the advert interval. It
+	// changes the time at which keepalived's standby takes over by up to a second.
+	Phase float64 `json:"phase"`
+	// Leader is quorate's Raft leader, n1 or n2. It does not apply to keepalived.
+	Leader string `json:"leader"`
+}
+
 // Run starts the contender, subjects it to e, and waits until it has recovered. It fails if the VIP
 // does not come back.
-//
-// The event starts at the given fraction of the interval between two adverts. That phase changes the
-// time at which keepalived's standby takes over by up to a second.
-func (s *Site) Run(ctx context.Context, e Event, phase float64) (Result, error) {
+func (s *Site) Run(ctx context.Context, e Event, c Conditions) (Result, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer s.client.running.Wait()
 	defer cancel()
-	if err := s.prepare(ctx, phase); err != nil {
+	if err := s.prepare(ctx, c); err != nil {
 		return Result{}, fmt.Errorf("%s, before the event: %w", s.contender, err)
 	}
 	result, err := s.record(ctx, e)
@@ -46,17 +52,47 @@ func (s *Site) Run(ctx context.Context, e Event, phase float64) (Result, error) 
 }
 
 // prepare starts the daemons and the client, and returns when the event is due.
-func (s *Site) prepare(ctx context.Context, phase float64) error {
+func (s *Site) prepare(ctx context.Context, c Conditions) error {
 	if err := errors.Join(s.startDaemons(ctx), s.client.start(ctx, s.clientHost)); err != nil {
 		return err
 	}
 	if err := s.settle(ctx); err != nil {
 		return err
 	}
+	if s.contender == Quorate {
+		if err := s.arrangeLeader(ctx, c.Leader); err != nil {
+			return err
+		}
+	}
 	if err := s.awaitAdvert(); err != nil {
 		return fmt.Errorf("wait for an advert: %w", err)
 	}
-	return lab.Sleep(ctx, time.Duration(phase*float64(advertInterval)))
+	return lab.Sleep(ctx, time.Duration(c.Phase*float64(advertInterval)))
+}
+
+// arrangeLeader restarts the other server's daemon until the named one is the Raft leader.
+func (s *Site) arrangeLeader(ctx context.Context, name string) error {
+	const maxRestarts = 5
+	other := s.hosts[owner]
+	if other.Name == name {
+		other = s.hosts[standby]
+	}
+	for restarts := 0; ; restarts++ {
+		status, err := s.pair.Nodes[owner].APIStatus(ctx)
+		if err == nil && status.Leader == name {
+			return nil
+		}
+		if restarts == maxRestarts {
+			return errors.Join(err, fmt.Errorf("the Raft leader is %q after %d restarts of %s, want %s",
+				status.Leader, restarts, other.Name, name))
+		}
+		if err := errors.Join(other.stopDaemon(), other.startDaemon()); err != nil {
+			return err
+		}
+		if err := s.settle(ctx); err != nil {
+			return err
+		}
+	}
 }
 
 // record runs the event and returns what was observed until the site is steady again.

@@ -108,7 +108,7 @@ func blackout(ctx context.Context, s *Site) error {
 // shutDown stops a server's daemon cleanly, and then turns the server off.
 func shutDown(r role) step {
 	return func(ctx context.Context, s *Site) error {
-		return errors.Join(s.hosts[r].daemon.Stop(10*time.Second), cutPower(r)(ctx, s))
+		return errors.Join(s.hosts[r].stopDaemon(), cutPower(r)(ctx, s))
 	}
 }
 
