@@ -29,7 +29,7 @@ var (
 	atTheLimit = Exception{Reason: "as long as the lease"}
 	// The owner must give up the VIP when no other voter confirms its lease.
 	noMajority = Exception{Reason: "no majority"}
-	// Voters that have just started wait for a lease, and then elect a leader.
+	// Voters that have just started wait for a lease, and a new leader waits another for the owner.
 	coldStart = Exception{Reason: "cold start"}
 	// keepalived runs only notify_stop when it is stopped, and this pair has none.
 	stopHook = Exception{Reason: "`backup` hook at shutdown", Script: "n1 backup"}
