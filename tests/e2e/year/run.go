@@ -26,7 +26,7 @@ const (
 	downTime = 20 * time.Second
 )
 
-// Conditions are what an event finds by chance in real life, and a run fixes.
+// Conditions fixes two circumstances of an event that are random in production.
 type Conditions struct {
 	// Phase is the time from the last advert to the event, as a fraction of the advert interval. It
 	// changes the time at which keepalived's standby takes over by up to a second.

@@ -12,7 +12,7 @@ import (
 // A step is a part of an event. It returns when that part is over.
 type step func(context.Context, *Site) error
 
-// A role names a host by what it is before the event.
+// A role identifies a host by its function before the event.
 type role int
 
 const (
