@@ -20,6 +20,8 @@ type Exception struct {
 	Reason string // for the manual
 	// Script, if not empty, limits the exception to one additional run of this script.
 	Script string
+	// MaxOutage, if not zero, limits the additional outage.
+	MaxOutage time.Duration
 	// StaysDown allows the VIP to be down until the hosts that are off return.
 	StaysDown bool
 }
@@ -30,7 +32,7 @@ var (
 	// The owner must give up the VIP when no other voter confirms its lease.
 	noMajority = Exception{Reason: "no majority"}
 	// Voters that have just started wait for a lease, and a new leader waits another for the owner.
-	coldStart = Exception{Reason: "cold start"}
+	coldStart = Exception{Reason: "cold start", MaxOutage: 5 * second}
 	// keepalived runs only notify_stop when it is stopped, and this pair has none.
 	stopHook = Exception{Reason: "`backup` hook at shutdown", Script: "n1 backup"}
 	// If the Raft log has grown while the returning host was off, that host cannot be elected. It

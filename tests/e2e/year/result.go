@@ -87,7 +87,11 @@ func (x Exception) Unexcused(l Loss) Loss {
 	case x.Reason == "":
 		return l
 	case x.Script == "":
-		return Loss{StaysDown: l.StaysDown && !x.StaysDown}
+		rest := Loss{StaysDown: l.StaysDown && !x.StaysDown}
+		if x.MaxOutage > 0 && l.Outage > x.MaxOutage {
+			rest.Outage = l.Outage
+		}
+		return rest
 	}
 	if i := slices.Index(l.Scripts, x.Script); i >= 0 {
 		l.Scripts = slices.Concat(l.Scripts[:i], l.Scripts[i+1:])
