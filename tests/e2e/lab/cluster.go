@@ -40,8 +40,9 @@ const (
 	// LongLease outlasts a stall of 3 s, so the owner changes only when a test causes that. It is
 	// below the maximum that voters accept by default. Every failover and restart takes a lease.
 	LongLease = 4500 * time.Millisecond
-	// LongAdvertInterval is the shortest VRRP advert interval that suits LongLease.
-	LongAdvertInterval = LongLease / 3
+	// LongAdvertInterval is a VRRP advert interval that outlasts a failover with LongLease, as earlier
+	// releases require.
+	LongAdvertInterval = 3 * time.Second
 )
 
 // ClusterOptions configures a lab cluster. Binary is required.

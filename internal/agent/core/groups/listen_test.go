@@ -37,6 +37,14 @@ func TestListensAfterStart(t *testing.T) {
 	wantWebState(t, s, "after a down interval without adverts", nodestatus.GroupActive)
 }
 
+// With a long interval, listening for a whole down interval would let the backup router take over
+// whenever the nodes restart.
+func TestListeningAfterStartIsLimited(t *testing.T) {
+	s := newCompanionOwner(t, func(web, _ *fsm.Group) { web.VRRP.Interval = 5 * time.Second }, "web")
+	s.Advance(4500 * time.Millisecond)
+	wantWebState(t, s, "4.5 s after the start, with adverts every 5 s", nodestatus.GroupActive)
+}
+
 func TestListensAfterCarrierReturns(t *testing.T) {
 	s := newActiveCompanion(t)
 	loseCarrier(s, "eth0", 10*time.Second)

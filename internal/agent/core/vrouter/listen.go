@@ -28,17 +28,24 @@ func (s *Set) ListensOn(link string) bool {
 // RestartListening makes all virtual routers listen for their whole duration again.
 func (v View) RestartListening() {
 	for _, vr := range v.Routers {
-		vr.listenUntil = 0
-		v.startListening(vr)
+		vr.listenUntil = v.Shared.Now.Add(v.downInterval(vr))
 	}
 }
+
+// maxFirstListen limits how long a new virtual router listens. It covers the down interval with adverts
+// every second. A longer interval is chosen so that a backup router waits while the nodes restart, and
+// listening for all of it would keep the VIPs down until that router takes over.
+const maxFirstListen = 4 * time.Second
 
 // startListening is called when vr can receive adverts. Only the first call has an effect.
 func (v View) startListening(vr *VRouter) {
 	if vr.listenUntil == 0 {
-		downInterval := vr.Version.DownInterval(vrrpcompat.Priority(v.Def.VRRP.Priority), vr.Interval)
-		vr.listenUntil = v.Shared.Now.Add(downInterval)
+		vr.listenUntil = v.Shared.Now.Add(min(v.downInterval(vr), maxFirstListen))
 	}
+}
+
+func (v View) downInterval(vr *VRouter) time.Duration {
+	return vr.Version.DownInterval(vrrpcompat.Priority(v.Def.VRRP.Priority), vr.Interval)
 }
 
 // shortenListening is called when an external router has resigned. A backup then waits only for its skew
