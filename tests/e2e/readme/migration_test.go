@@ -190,6 +190,9 @@ func TestShortCutOver(t *testing.T) {
 		m.checkMigrated()
 
 		m.site.hosts["n1"].crash(m.t, "quorate")
+		// The kernel serves n1's VIPs until the failover. A rollback before then would remove them, and n2
+		// would still have to wait for the lease.
+		m.awaitOwners(4)
 		switchBack, removal := m.steps[5].rollback[:1], m.steps[5].rollback[1:]
 		m.run(switchBack)
 		m.awaitOwners(4)
