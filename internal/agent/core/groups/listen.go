@@ -2,9 +2,9 @@ package groups
 
 import "github.com/quorate/quorate/election"
 
-// Silence shows that no external VRRP router is Active only if this node could have received its adverts.
-// After any time in which it could not, the node listens before it serves the group, as it does when it
-// starts. The wait ends as soon as another node of the cluster is seen to serve the group.
+// A node that has lost carrier or was paused may have missed the adverts of an external VRRP master. It
+// therefore listens for a master-down interval before it serves the group. The wait ends as soon as another
+// node of the cluster is seen to serve the group.
 
 // listenAgain is called when this node may have missed adverts for the group.
 //
@@ -50,11 +50,11 @@ func (g *group) requireListening() {
 	}
 }
 
-// listenAfterPause handles a pause of this host that began before since, and in which adverts may have
-// been lost. An external router that was Active then must not time out because of that.
-func (gs *Groups) listenAfterPause(since election.Instant) {
+// listenAfterPause is called when the tick that was scheduled for due runs late. A paused host can lose
+// adverts, so an external router that was Active before the pause must not count as gone.
+func (gs *Groups) listenAfterPause(due election.Instant) {
 	for _, g := range gs.table.all() {
-		if gs.shared.Since(since) > g.def.VRRP.Interval && g.vrrp.WasExternalJustActive(since) {
+		if gs.shared.Since(due) > g.def.VRRP.Interval && g.vrrp.WasExternalJustActive(due) {
 			g.listenAgain()
 		}
 	}
