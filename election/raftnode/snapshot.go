@@ -101,5 +101,5 @@ func (t serialTransport) matchSnapshot(ctx context.Context, rpc raft.RPC) raft.R
 
 // isContinuedBy reports whether a request continues exactly where the restored snapshot ends.
 func (s *staleEntries) isContinuedBy(a *raft.AppendEntriesRequest) bool {
-	return a.PrevLogEntry != 0 && position{a.PrevLogEntry, a.PrevLogTerm} == *s.restored.Load()
+	return a.PrevLogEntry != 0 && position{Term: a.PrevLogTerm, Index: a.PrevLogEntry} == *s.restored.Load()
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/raftentry"
 )
 
 // A node that installs a leader's snapshot must discard its log, unless the log contains the
@@ -23,8 +24,7 @@ import (
 // raft.MonotonicLogStore would delete the log too. But it ignores a failed deletion, does nothing
 // at startup, and does not reset the library's cached end of the log.
 
-// A position identifies a log entry.
-type position struct{ index, term uint64 }
+type position = raftentry.Position
 
 // staleEntries is the state for discarding the entries that a snapshot has made stale.
 type staleEntries struct {
@@ -54,7 +54,7 @@ func (s *staleEntries) unlock() { <-s.writing }
 func (s *staleEntries) onSnapshot(meta raft.SnapshotMeta) {
 	for {
 		old := s.stored.Load()
-		if meta.Index <= old.index || s.stored.CompareAndSwap(old, &position{meta.Index, meta.Term}) {
+		if meta.Index <= old.Index || s.stored.CompareAndSwap(old, &position{Term: meta.Term, Index: meta.Index}) {
 			return
 		}
 	}
@@ -66,25 +66,25 @@ func (s *staleEntries) onSnapshot(meta raft.SnapshotMeta) {
 //quorate:rule discard-log-that-snapshot-replaces
 func (s *stores) lastStaleIndex(snapshot position, last uint64) (uint64, error) {
 	var e raft.Log
-	err := s.log.GetLog(snapshot.index, &e)
+	err := s.log.GetLog(snapshot.Index, &e)
 	switch {
-	case err == nil && e.Term == snapshot.term:
+	case err == nil && e.Term == snapshot.Term:
 		return 0, nil
 	case err == nil:
 		return last, nil // this entry conflicts with a committed one, and so do all that follow it
 	case !errors.Is(err, raft.ErrLogNotFound):
-		return 0, fmt.Errorf("read log entry %d: %w", snapshot.index, err)
+		return 0, fmt.Errorf("read log entry %d: %w", snapshot.Index, err)
 	}
 	// Entries after the snapshot may have been appended and acknowledged since it was installed.
 	// They must stay, unless their term shows that they cannot follow it.
-	err = s.log.GetLog(snapshot.index+1, &e)
+	err = s.log.GetLog(snapshot.Index+1, &e)
 	switch {
-	case err == nil && e.Term < snapshot.term:
+	case err == nil && e.Term < snapshot.Term:
 		return last, nil
 	case err == nil || errors.Is(err, raft.ErrLogNotFound):
-		return snapshot.index, nil
+		return snapshot.Index, nil
 	}
-	return 0, fmt.Errorf("read log entry %d: %w", snapshot.index+1, err)
+	return 0, fmt.Errorf("read log entry %d: %w", snapshot.Index+1, err)
 }
 
 // hideStale hides the entries that the given end of a snapshot makes stale. It returns the result
@@ -132,9 +132,9 @@ func (s *stores) onRestore() error {
 		return err
 	}
 	s.stale.restored.Store(snapshot)
-	if through > snapshot.index {
+	if through > snapshot.Index {
 		s.stale.cachedLast.Store(through)
-		s.voters.onDeleted(snapshot.index+1, through)
+		s.voters.onDeleted(snapshot.Index+1, through)
 	}
 	_ = s.deleteStale() // the disk monitor reports a failure, and the next append retries
 	return nil
@@ -184,7 +184,7 @@ func (s *staleEntries) hides(index uint64) bool { return index <= s.hiddenThroug
 // isCachedOnly reports whether index follows the snapshot and has been discarded, although
 // hashicorp/raft still counts it as a part of the log.
 func (s *staleEntries) isCachedOnly(index uint64) bool {
-	return index > s.restored.Load().index && index <= s.cachedLast.Load()
+	return index > s.restored.Load().Index && index <= s.cachedLast.Load()
 }
 
 // FirstIndex returns the index of the first entry that is not stale, or zero if there is none.

@@ -115,7 +115,7 @@ func wantEntries(t *testing.T, what string, store raft.LogStore, want []*raft.Lo
 	t.Helper()
 	positions := func(entries []*raft.Log) (out []position) {
 		for _, e := range entries {
-			out = append(out, position{e.Index, e.Term})
+			out = append(out, position{Term: e.Term, Index: e.Index})
 		}
 		return out
 	}
@@ -295,10 +295,10 @@ func TestNoAppendAfterDiscardedEntries(t *testing.T) {
 // A delayed request that continues at one snapshot arrives while the next is being installed. Raft must
 // still check its previous entry, or it would store entries below the new snapshot.
 func TestDelayedRequestDoesNotMatchReplacedSnapshot(t *testing.T) {
-	for restored, wantPrev := range map[position]uint64{{10, 1}: 0, {20, 1}: 10} {
+	for restored, wantPrev := range map[position]uint64{{Term: 1, Index: 10}: 0, {Term: 1, Index: 20}: 10} {
 		synctest.Test(t, func(t *testing.T) {
 			stale := newStaleEntries()
-			stale.restored.Store(&position{10, 1})
+			stale.restored.Store(&position{Term: 1, Index: 10})
 			trans := serialTransport{n: &Node{stores: &stores{stale: stale}}, rpcs: make(chan raft.RPC)}
 			go func() { // the main loop
 				time.Sleep(time.Second)

@@ -1,4 +1,4 @@
-// Package raftentry computes and verifies the checksums of Raft log entries.
+// Package raftentry has the positions and the checksums of Raft log entries.
 //
 // The checksum is in raft.Log.Extensions. A version without checksums stores, replicates and deletes
 // that field together with the entry, so a checksum never becomes stale. The entries that such a

@@ -57,7 +57,7 @@ var purePackages = []packageSpec{
 		path:    "internal/raftentry",
 		layer:   layerPure,
 		pure:    true,
-		purpose: "checksums of Raft log entries",
+		purpose: "positions and checksums of Raft log entries",
 		externalImports: map[string]string{
 			"github.com/hashicorp/raft": "only its type for log entries is used",
 		},
