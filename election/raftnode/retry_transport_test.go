@@ -52,7 +52,7 @@ func TestLimitEntries(t *testing.T) {
 		{[]*raft.Log{large, small}, 1},
 		{[]*raft.Log{small, large}, 1},
 	} {
-		if got := len(limitEntries(tt.all)); got != tt.want {
+		if got := len(limitEntries(tt.all, maxAppendBytes)); got != tt.want {
 			t.Errorf("limitEntries() returns %d of %d entries, want %d", got, len(tt.all), tt.want)
 		}
 	}

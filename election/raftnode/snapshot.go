@@ -41,18 +41,7 @@ func (t serialTransport) skipRedundantSnapshot(ctx context.Context, rpc raft.RPC
 // no later request can change the log before the snapshot is handled, because all requests pass
 // through forward. Any earlier check of the log could be out of date.
 func (t serialTransport) acceptSnapshotTerm(ctx context.Context, s *raft.InstallSnapshotRequest) bool {
-	respCh := make(chan raft.RPCResponse, 1)
-	beat := &raft.AppendEntriesRequest{RPCHeader: s.RPCHeader, Term: s.Term}
-	if !t.deliver(ctx, raft.RPC{Command: beat, RespChan: respCh}) {
-		return false
-	}
-	select {
-	case <-ctx.Done():
-		return false
-	case a := <-respCh:
-		r, ok := a.Response.(*raft.AppendEntriesResponse)
-		return ok && a.Error == nil && r.Success
-	}
+	return t.call(ctx, &raft.AppendEntriesRequest{RPCHeader: s.RPCHeader, Term: s.Term}, nil) == nil
 }
 
 // hasEntriesThrough reports whether the node has all entries up to the last one of a leader's

@@ -21,12 +21,7 @@ import (
 func (w *witnessClient) describe(s *nodestatus.Status) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.lastIndex > 0 && w.lastIndex > w.raft.Stats().LastIndex && w.raft.Leader().ID.IsZero() {
-		s.AddProblem(nodestatus.CodeLogIncomplete,
-			"this host lacks log entries that the other host and the witness committed "+
-				"while it was down: start quorate on the other host; if that host is permanently lost, run `quorate "+
-				"recover` on this one")
-	}
+	w.describeBacklog(s)
 	if !w.addr().IsValid() || s.ClusterID == "" {
 		return
 	}

@@ -90,7 +90,7 @@ func (w *world) addMember(s *nodestatus.Status, node fsm.Node, m nodestatus.Memb
 			Voter:             m.Voter,
 			Alive:             m.Alive && !n.Stopping,
 			Ready:             m.Ready,
-			Lagging:           m.Lagging,
+			Lagging:           m.LacksEntries(),
 			UnableReason:      m.UnableReason,
 			UnableCode:        m.UnableCode,
 			UnreachableVoters: m.UnreachableVoters,

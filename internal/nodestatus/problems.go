@@ -8,6 +8,7 @@ type Code string
 // The codes of a node's problems.
 const (
 	CodeAddressNotRegistered   Code = "address-not-registered" // the cluster has another node address
+	CodeBacklogIncomplete      Code = "backlog-incomplete"     // the witness cannot supply the entries that a host lacks
 	CodeBGPSessionDown         Code = "bgp-session-down"
 	CodeBlocklistNotSaved      Code = "blocklist-not-saved"
 	CodeBlocklistNotUpdated    Code = "blocklist-not-updated"

@@ -6,3 +6,7 @@ package protocol
 // enforces the limit, and validation rejects a cluster configuration that could not be sent. A
 // configuration with a thousand groups takes about 300 KiB.
 const MaxRPCBodySize = 1 << 20
+
+// MaxSnapshotSize is the size in bytes of the largest Raft snapshot that passes to or from a shared witness.
+// It allows for a history of 32 configurations of the maximum size.
+const MaxSnapshotSize = 64 << 20

@@ -9,6 +9,17 @@ var purePackages = []packageSpec{
 		purpose: "the lease protocol, failure detection and election timing",
 	},
 	{
+		path:        "internal/backlog",
+		layer:       layerPure,
+		pure:        true,
+		peerImports: []string{"internal/raftentry"},
+		purpose:     "the sealed log entries that a shared witness stores for a host that lacks them",
+		externalImports: map[string]string{
+			"github.com/hashicorp/raft": "only its RPC types are used",
+			"io":                        "messages are encoded to and decoded from the caller's streams",
+		},
+	},
+	{
 		path:        "internal/eligibility",
 		layer:       layerPure,
 		pure:        true,

@@ -47,12 +47,12 @@ func SpareVotes(m nodestatus.MemberStatus, members []nodestatus.MemberStatus) in
 // Owners are assigned by the leader, and a node can become leader only if it reaches a majority of
 // the voters. A node that reaches n voters still reaches a majority after k failures if n-k is a
 // majority. Because any k nodes may fail, k+1 such candidates are needed. A node that lacks
-// committed log entries is not a candidate, because it cannot win an election. Nor is a witness: it
-// holds no VIPs, and a shared witness never leads.
+// committed log entries is not a candidate, because it cannot win an election, unless a shared witness
+// has those entries. Nor is a witness: it holds no VIPs, and a shared witness never leads.
 func FaultTolerance(members []nodestatus.MemberStatus) int {
 	var margins []int // the spare votes of each node that could become leader
 	for _, m := range members {
-		if IsWorkingVoter(m) && !m.Lagging && !isWitness(m) {
+		if IsWorkingVoter(m) && !m.LacksEntries() && !isWitness(m) {
 			margins = append(margins, SpareVotes(m, members))
 		}
 	}

@@ -28,7 +28,7 @@ func quorumWarning(s nodestatus.Status, node string) string {
 	}
 	var missing []string
 	for _, m := range members {
-		if m.Name != node && (!IsWorkingVoter(m) || m.Lagging) {
+		if m.Name != node && (!IsWorkingVoter(m) || m.LacksEntries()) {
 			missing = append(missing, m.Name)
 		}
 	}

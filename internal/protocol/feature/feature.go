@@ -109,6 +109,9 @@ const (
 // Level 11.
 const (
 	SyncTimes Gate = 11 // election.RaftView.SyncTime
+	// With WitnessBacklog, every host can fetch the entries that it lacks from a shared witness. A node
+	// stores and fetches them at any level, but relies on another node to do so only from this one.
+	WitnessBacklog Gate = 11
 )
 
 // In reports whether a cluster or a node at the given level has the feature.

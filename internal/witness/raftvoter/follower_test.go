@@ -20,6 +20,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/backlog"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -352,7 +353,7 @@ func (c *testCluster) recordApplied(s *fsm.State) {
 
 // restartFollower creates a new follower from the record on its disk.
 func (c *testCluster) restartFollower() {
-	c.follower = New(c.disk, func(r Record) error {
+	c.follower = New(c.disk, backlog.Backlog{}, func(r Record, _ backlog.Backlog) error {
 		if c.diskFull {
 			return errors.New("no space left on device")
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/backlog"
 	"github.com/quorate/quorate/internal/protocol"
 	"github.com/quorate/quorate/internal/raftentry"
 	"github.com/quorate/quorate/tests/testutil/must"
@@ -19,6 +20,11 @@ func headerFrom(n byte) raft.RPCHeader {
 	return raft.RPCHeader{ProtocolVersion: 3, ID: []byte(fsm.InstanceID{n}.String()), Addr: []byte{'a' + n}}
 }
 
+// newFollower returns a follower without state, whose disk never fails.
+func newFollower() *Follower {
+	return New(Record{}, backlog.Backlog{}, func(Record, backlog.Backlog) error { return nil })
+}
+
 func entry(term, index uint64, kind raft.LogType, data string) *raft.Log {
 	return &raft.Log{Term: term, Index: index, Type: kind, Data: []byte(data)}
 }
@@ -27,7 +33,7 @@ func entry(term, index uint64, kind raft.LogType, data string) *raft.Log {
 // No invalid message may apply anything. Some of them would crash hashicorp/raft.
 func TestInvalidMessagesAreRejected(t *testing.T) {
 	now := time.Unix(0, 0)
-	f := New(Record{}, func(Record) error { return nil })
+	f := newFollower()
 	first := &raft.AppendEntriesRequest{
 		RPCHeader:         headerFrom(1),
 		Term:              2,
@@ -97,7 +103,7 @@ func TestInvalidMessagesAreRejected(t *testing.T) {
 // TestLargeEntries sends as many configurations as fit into one request. A cluster that has applied
 // large configurations must still be able to add the witness.
 func TestLargeEntries(t *testing.T) {
-	f := New(Record{}, func(Record) error { return nil })
+	f := newFollower()
 	a := &raft.AppendEntriesRequest{RPCHeader: headerFrom(1), Term: 2}
 	for i := range uint64(64) {
 		a.Entries = append(a.Entries, entry(2, i+1, raft.LogNoop, strings.Repeat("x", 1<<19)))
@@ -119,7 +125,7 @@ func TestLargeEntries(t *testing.T) {
 // leader. The next leader's commit index is beyond the entries it has sent, and must not commit
 // that entry.
 func TestCommitsOnlyReceivedEntries(t *testing.T) {
-	f := New(Record{}, func(Record) error { return nil })
+	f := newFollower()
 	for _, a := range []*raft.AppendEntriesRequest{
 		{
 			RPCHeader: headerFrom(1),
@@ -141,7 +147,7 @@ func TestCommitsOnlyReceivedEntries(t *testing.T) {
 func TestVotes(t *testing.T) {
 	now := time.Unix(0, 0)
 	diskFull := false
-	f := New(Record{Term: 4, Vote: "b", Last: Position{3, 7}}, func(Record) error {
+	f := New(Record{Term: 4, Vote: "b", Last: Position{Term: 3, Index: 7}}, backlog.Backlog{}, func(Record, backlog.Backlog) error {
 		if diskFull {
 			return errors.New("no space")
 		}
@@ -167,7 +173,7 @@ func TestVotes(t *testing.T) {
 		}
 		return granted
 	}
-	upToDate := Position{3, 7}
+	upToDate := Position{Term: 3, Index: 7}
 	preVote := &raft.RequestPreVoteRequest{RPCHeader: headerFrom(2), Term: 4, LastLogTerm: 3, LastLogIndex: 7}
 	if r, _, err := f.Handle(now, preVote, nil); err != nil || !r.(*raft.RequestPreVoteResponse).Granted {
 		// The candidate loses this term, and wins the next one.
@@ -183,9 +189,9 @@ func TestVotes(t *testing.T) {
 		{"earlier term", 1, 3, upToDate, false},
 		{"already voted for another candidate", 2, 4, upToDate, false},
 		{"already voted for this candidate", 1, 4, upToDate, true},
-		{"log is one entry short", 2, 5, Position{3, 6}, false},
-		{"log ends in an earlier term", 2, 5, Position{2, 99}, false},
-		{"shorter log that ends in a later term", 2, 5, Position{4, 1}, true},
+		{"log is one entry short", 2, 5, Position{Term: 3, Index: 6}, false},
+		{"log ends in an earlier term", 2, 5, Position{Term: 2, Index: 99}, false},
+		{"shorter log that ends in a later term", 2, 5, Position{Term: 4, Index: 1}, true},
 		{"term close to overflow", 2, maxTerm, upToDate, false},
 		{"oversized address", 0, 5, upToDate, false}, // a vote would write the address to disk
 	} {
@@ -219,7 +225,7 @@ func TestVotes(t *testing.T) {
 // TestMemoryUsage checks that entries without data count toward MemoryUsage, and that their
 // extensions are dropped.
 func TestMemoryUsage(t *testing.T) {
-	f := New(Record{}, func(Record) error { return nil })
+	f := newFollower()
 	a := &raft.AppendEntriesRequest{RPCHeader: headerFrom(1), Term: 1}
 	for i := range uint64(1000) {
 		e := entry(1, i+1, raft.LogNoop, "")
@@ -236,7 +242,7 @@ func TestMemoryUsage(t *testing.T) {
 // TestRefusedSnapshot has a leader repeatedly send an oversized state. A rejected snapshot is not
 // kept, so it must not count toward MemoryUsage.
 func TestRefusedSnapshot(t *testing.T) {
-	f := New(Record{}, func(Record) error { return nil })
+	f := newFollower()
 	large := must.Get((&fsm.State{
 		Cluster:  fsm.ClusterID{1},
 		Document: fsm.Document{Groups: []fsm.Group{{Name: strings.Repeat("x", maxStateSize)}}},

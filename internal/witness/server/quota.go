@@ -94,8 +94,8 @@ func (c countedConn) Close() error {
 // throttles large requests. Call finishRequest after each request.
 type meteredConn struct {
 	net.Conn
-	tenant    *tenant
-	bytesRead int
+	tenant  *tenant
+	charged int // the bytes of the current request
 	// The request exceeds largeRequestThreshold and holds the semaphore tenant.largeSlot.
 	large          bool
 	handleDuration time.Duration // the time spent handling the request
@@ -106,12 +106,12 @@ type meteredConn struct {
 // passed.
 func (m *meteredConn) finishRequest() {
 	if m.large {
-		delay := m.handleDuration + time.Second*time.Duration(m.bytesRead)/largeRequestRate
+		delay := m.handleDuration + time.Second*time.Duration(m.charged)/largeRequestRate
 		time.AfterFunc(delay, func() { <-m.tenant.largeSlot })
 		_ = m.SetReadDeadline(time.Time{}) // if the connection is closed, the next read reports it
 	}
-	m.tenant.server.memoryQuota.add(m.tenant, -m.bytesRead)
-	m.bytesRead = 0
+	m.tenant.server.memoryQuota.add(m.tenant, -m.charged)
+	m.charged = 0
 	m.large = false
 	m.handleDuration = 0
 }
@@ -119,19 +119,39 @@ func (m *meteredConn) finishRequest() {
 // Read reads from the connection. Once the request exceeds largeRequestThreshold, Read first
 // acquires tenant.largeSlot, which limits each cluster to one large request at a time.
 func (m *meteredConn) Read(p []byte) (n int, err error) {
-	if m.bytesRead > largeRequestThreshold && !m.large {
-		select {
-		case m.tenant.largeSlot <- struct{}{}:
-			m.large = true
-			err = m.SetReadDeadline(time.Now().Add(largeRequestTimeout))
-		case <-m.tenant.ctx.Done():
-			err = m.tenant.ctx.Err()
-		}
+	if err := m.throttle(m.charged); err != nil {
+		return 0, err
 	}
-	if err == nil {
-		n, err = m.Conn.Read(p)
-	}
-	m.bytesRead += n
-	m.tenant.server.memoryQuota.add(m.tenant, n)
+	n, err = m.Conn.Read(p)
+	m.charge(n)
 	return n, err
+}
+
+// chargeReply treats a reply of the given size as a part of the current request, and limits the time for
+// sending it.
+func (m *meteredConn) chargeReply(size int) error {
+	if err := m.throttle(m.charged + size); err != nil {
+		return err
+	}
+	m.charge(size)
+	return m.SetWriteDeadline(time.Now().Add(largeRequestTimeout))
+}
+
+func (m *meteredConn) charge(n int) {
+	m.charged += n
+	m.tenant.server.memoryQuota.add(m.tenant, n)
+}
+
+// throttle acquires tenant.largeSlot if a request of the given size is large, and does not hold it yet.
+func (m *meteredConn) throttle(size int) error {
+	if size <= largeRequestThreshold || m.large {
+		return nil
+	}
+	select {
+	case m.tenant.largeSlot <- struct{}{}:
+		m.large = true
+		return m.SetReadDeadline(time.Now().Add(largeRequestTimeout))
+	case <-m.tenant.ctx.Done():
+		return m.tenant.ctx.Err()
+	}
 }

@@ -8,12 +8,12 @@ import (
 
 	"github.com/hashicorp/go-msgpack/v2/codec"
 	"github.com/hashicorp/raft"
+
+	"github.com/quorate/quorate/internal/backlog"
+	"github.com/quorate/quorate/internal/protocol"
 )
 
 const (
-	// maxRaftSnapshotSize is the maximum size of a snapshot, in bytes. It allows for a history of 32
-	// configurations of the maximum size.
-	maxRaftSnapshotSize = 64 << 20
 	// maxRaftRequestSize is the maximum size of a request, in bytes. A leader sends up to a megabyte
 	// of entries, or a single larger entry. A leader of release 1c6c6ae sends the next 64 entries
 	// regardless of their size.
@@ -65,13 +65,17 @@ func (s *raftStream) Next() (request any, snapshot []byte, err error) {
 		request = new(raft.TimeoutNowRequest)
 	case 4:
 		request = new(raft.RequestPreVoteRequest)
+	case backlog.KindFetch:
+		request = new(backlog.FetchRequest)
+	case backlog.KindSnapshot:
+		request = new(backlog.SnapshotRequest)
 	default:
 		return nil, nil, fmt.Errorf("unknown request type %d", kind)
 	}
 	err = s.dec.Decode(request)
 	if i, ok := request.(*raft.InstallSnapshotRequest); ok && err == nil {
-		if i.Size < 0 || i.Size > maxRaftSnapshotSize {
-			return nil, nil, fmt.Errorf("the snapshot has %d bytes, the maximum is %d", i.Size, maxRaftSnapshotSize)
+		if i.Size < 0 || i.Size > protocol.MaxSnapshotSize {
+			return nil, nil, fmt.Errorf("the snapshot has %d bytes, the maximum is %d", i.Size, protocol.MaxSnapshotSize)
 		}
 		s.limit.N = i.Size
 		snapshot, err = io.ReadAll(io.LimitReader(s.in, i.Size))

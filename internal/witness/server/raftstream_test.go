@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/go-msgpack/v2/codec"
 	"github.com/hashicorp/raft"
 
+	"github.com/quorate/quorate/internal/protocol"
 	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/tests/testutil/tier"
 )
@@ -87,7 +88,7 @@ func TestRaftStreamSizeLimits(t *testing.T) {
 	many := append([]byte{0, 0x81, 0xa7}, "Entries\xdd\x00\xff\xff\xff"...)
 	for what, sent := range map[string][]byte{
 		"16 million empty entries": append(many, bytes.Repeat([]byte{0x80}, 0xffffff)...),
-		"oversized snapshot":       encodeRaftRequest(t, 2, &raft.InstallSnapshotRequest{Size: maxRaftSnapshotSize + 1}),
+		"oversized snapshot":       encodeRaftRequest(t, 2, &raft.InstallSnapshotRequest{Size: protocol.MaxSnapshotSize + 1}),
 		"oversized entry": encodeRaftRequest(t, 0, &raft.AppendEntriesRequest{
 			Entries: []*raft.Log{{Data: make([]byte, maxRaftRequestSize)}},
 		}),

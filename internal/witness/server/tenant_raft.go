@@ -9,6 +9,9 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/backlog"
+	"github.com/quorate/quorate/internal/witness/raftvoter"
 )
 
 // serveRaftConn serves Raft requests on conn until the connection fails or the tenant stops.
@@ -26,6 +29,14 @@ func (t *tenant) serveRaftConn(conn net.Conn) {
 			}
 			return
 		}
+		switch r := request.(type) {
+		case *backlog.FetchRequest:
+			t.serveFetch(r, in)
+			return
+		case *backlog.SnapshotRequest:
+			t.serveSnapshot(r, in)
+			return
+		}
 		response, refused := t.handleRaftRequest(request, snapshot, in)
 		if stream.Respond(response, refused) != nil {
 			return
@@ -33,32 +44,43 @@ func (t *tenant) serveRaftConn(conn net.Conn) {
 	}
 }
 
-func (t *tenant) handleRaftRequest(request any, snapshot []byte, in *meteredConn) (any, error) {
+func (t *tenant) handleRaftRequest(request any, snapshot []byte, in *meteredConn) (response any, err error) {
 	if in.large { // a large request briefly needs a lot of CPU and memory, so handle one at a time
 		t.server.largeRequestMu.Lock()
 		defer t.server.largeRequestMu.Unlock()
 	}
+	err = t.withFollower(request, func(f *raftvoter.Follower) (err error) {
+		defer func(began time.Time) { in.handleDuration = time.Since(began) }(time.Now())
+		var events []core.Event
+		response, events, err = f.Handle(time.Now(), request, snapshot)
+		if len(events) > 0 {
+			t.appendErr.Store(new(error))
+			// Update the lease state machine before acknowledging the entries to the leader.
+			t.step(events...)
+		}
+		if _, isAppend := request.(*raft.AppendEntriesRequest); isAppend && err != nil {
+			t.recordAppendError(err)
+		}
+		return err
+	})
+	return response, err
+}
+
+// withFollower records the contact with the sender of a request, and calls handle with exclusive access to
+// the follower. It fails if the tenant has stopped.
+func (t *tenant) withFollower(request any, handle func(*raftvoter.Follower) error) error {
 	t.raftSlot <- struct{}{}
 	defer func() { <-t.raftSlot }()
 	if t.ctx.Err() != nil {
-		return nil, errStopped
+		return errStopped
 	}
 	if r, ok := request.(raft.WithRPCHeader); ok {
 		sender, _ := fsm.ParseInstanceID(string(r.GetRPCHeader().ID)) // the follower rejects an invalid ID
 		t.recordContact(sender)
 	}
-	defer func(began time.Time) { in.handleDuration = time.Since(began) }(time.Now())
-	response, events, err := t.raft.Handle(time.Now(), request, snapshot)
+	err := handle(t.raft)
 	t.updateUsage(&t.raftBytes, t.raft.MemoryUsage())
-	if len(events) > 0 {
-		t.appendErr.Store(new(error))
-		// Update the lease state machine before acknowledging the entries to the leader.
-		t.step(events...)
-	}
-	if _, isAppend := request.(*raft.AppendEntriesRequest); isAppend && err != nil {
-		t.recordAppendError(err)
-	}
-	return response, err
+	return err
 }
 
 // recordAppendError records why a Raft request was rejected. It truncates the message, whose length

@@ -46,10 +46,15 @@ func (c *Controller) canRelyOnCampaign(id fsm.InstanceID) bool {
 }
 
 // isRetryHopeless reports whether this node has already campaigned against the leader, and every majority
-// includes a voter that has applied more entries. Each retry would only make the voters store another term.
+// includes a voter whose entries this node lacks and cannot fetch. Each retry would only make the voters
+// store another term.
+//
 // The first campaign is always made, because this node may have stored those entries without applying them.
 func (c *Controller) isRetryHopeless() bool {
 	s := c.shared
-	wouldVote := func(id fsm.InstanceID) bool { return id == s.Self.ID || s.ReceivesFrom(id) && !s.HasAppliedMore(id) }
+	wouldVote := func(id fsm.InstanceID) bool {
+		suppliesEntries := s.Peer(id).NeverLeads && s.CanCatchUpFromWitness(s.Self.ID)
+		return id == s.Self.ID || s.ReceivesFrom(id) && (!s.HasAppliedMore(id) || suppliesEntries)
+	}
 	return c.campaignedAgainst == s.Leader.Term && !s.VoterLog.Last.MajorityMatches(wouldVote)
 }

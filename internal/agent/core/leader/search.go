@@ -136,5 +136,6 @@ func (s *leaderSearch) nextFollower() (nextID fsm.InstanceID, next *follower) {
 // canWinWith reports whether this node would win an election with the vote of one follower alone.
 func (s *leaderSearch) canWinWith(id fsm.InstanceID, f *follower) bool {
 	isMajority := s.shared.VoterLog.Last.MajorityMatches(func(v fsm.InstanceID) bool { return v == id || v == s.shared.Self.ID })
-	return isMajority && s.shared.LogAtStart.LastCommand >= f.applied
+	hasEntries := s.shared.LogAtStart.LastCommand >= f.applied
+	return isMajority && (hasEntries || s.shared.CanCatchUpFromWitness(s.shared.Self.ID))
 }

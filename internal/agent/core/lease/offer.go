@@ -97,11 +97,12 @@ func failsHealthCheck(g election.GroupState) bool {
 }
 
 // couldTakeOver reports whether a host is alive, and could win the witness's vote as far as its last
-// report shows. It cannot if this host, as the leader, has committed further entries.
+// report shows. It cannot if this host, as the leader, has committed further entries that the witness
+// does not keep for it.
 func (m *Manager) couldTakeOver(id fsm.InstanceID) bool {
 	s := m.shared
 	peer := s.Peer(id)
-	lacksEntries := s.Leader.Self && peer.Applied < s.State.Index
+	lacksEntries := s.Leader.Self && peer.Applied < s.State.Index && !s.CanCatchUpFromWitness(id)
 	return peer.Health.VoterReady && !lacksEntries && s.ReachesMajority(s.Now, id)
 }
 
