@@ -42,7 +42,7 @@ type Inputs struct {
 	// Opening holds the groups that their owner is believed to be bringing up.
 	Opening map[string]bool
 	Limits  Limits
-	// HasSharedWitness means that one of the voters never leads and relays no entries.
+	// HasSharedWitness means that one of the voters never leads, and relays no entries while it has a leader.
 	HasSharedWitness bool
 }
 

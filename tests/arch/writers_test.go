@@ -33,7 +33,7 @@ var nodeStateWriters = map[string]string{
 	"Stopping": "node", "ReleasingAll": "node", "WitnessHasBacklog": "node",
 	"BeginStep": "node", "SetState": "node", "StartReleasingAll": "node",
 
-	"Voter": "lease", "ClearRenewPending": "lease", "HeavyLoss": "lease",
+	"Voter": "lease", "ClearRenewPending": "lease", "HeavyLoss": "lease", "Stranded": "lease",
 
 	"VoterLog": "leader", "Leader": "leader", "DiskErr": "leader", "SetVoterLog": "leader",
 

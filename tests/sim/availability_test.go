@@ -119,6 +119,7 @@ func (s availabilitySetup) run(t *testing.T, seed uint64, trace bool, scenario f
 		if seed/2%2 == 1 { // the lowest bit selects other settings
 			env.Renew = config.AdvisedRenew(s.lease)
 		}
+		env.WitnessBacklog = env.SharedWitness && hasBacklog(seed)
 		c := newCheckedCluster(t, env, seed, witnesses...)
 		defer c.World.Close()
 		result = &Chaos{World: c.World}

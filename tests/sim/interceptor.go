@@ -16,6 +16,7 @@ type interceptor struct {
 	last          []packet // most recent packet for each kind, sender and receiver
 	savedSnapshot *raftmodel.Snapshot
 	savedTerm     uint64
+	savedBacklog  raftmodel.Backlog
 }
 
 // A packet is a decoded datagram in flight.

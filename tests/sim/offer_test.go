@@ -52,6 +52,7 @@ func newCutPair(t *testing.T, seed uint64, lease time.Duration, leader int, owne
 	env.Leases = []time.Duration{lease}
 	env.ExactElections = true
 	env.SharedWitness = true
+	env.WitnessBacklog = hasBacklog(seed)
 	env.Document.Groups = nil
 	for i := range owners {
 		g := makeGroup(fmt.Sprint("g", i), 0, i)
@@ -224,11 +225,6 @@ func TestNoOfferWithoutProspect(t *testing.T) {
 			c.cut()
 		},
 		"other host dies": func(c cutPair) { c.n2.kill() },
-		"other host lacks entries": func(c cutPair) {
-			c.cut()
-			c.raft.ExpireTimeout(0)
-			c.campaign(0, raftmodel.Forced)
-		},
 	}
 	for name, fault := range faults {
 		t.Run(name, func(t *testing.T) {
@@ -242,13 +238,71 @@ func TestNoOfferWithoutProspect(t *testing.T) {
 	}
 }
 
+// TestOfferToHostThatLacksEntries checks that the owner makes an offer to such a host if and only if the
+// witness keeps the entries.
+func TestOfferToHostThatLacksEntries(t *testing.T) {
+	forEachCutPair(t, []int{0, 0}, func(c cutPair) {
+		c.cut()
+		c.raft.ExpireTimeout(0)
+		c.campaign(0, raftmodel.Forced)
+		c.loseCarrier(c.n1, secondNIC)
+		if c.env.WitnessBacklog {
+			c.settle()
+			c.wantHolders(c.n2, c.n2)
+		} else {
+			c.Run(c.lease)
+			c.wantHolders(c.n1, nil)
+		}
+	})
+}
+
+// TestGroupReturnsDuringCut checks that a host that has lost its group and the leadership during a cut
+// takes both back when the other host cannot serve. That needs the witness's backlog.
+func TestGroupReturnsDuringCut(t *testing.T) {
+	forEachCutPair(t, []int{0}, func(c cutPair) {
+		c.cut()
+		c.loseCarrier(c.n1, device)
+		c.settle()
+		c.n1.post(core.LinkChanged{Name: device, OK: true})
+		c.wantHolders(c.n2)
+		c.loseCarrier(c.n2, device)
+		c.settle()
+		if c.env.WitnessBacklog {
+			c.wantHolders(c.n1)
+		} else {
+			c.wantHolders(nil)
+		}
+	})
+}
+
+// TestCutHostsThatCannotServeHoldFewElections checks that the backlog does not make two ineligible hosts
+// take the leadership from each other for as long as the cut lasts.
+func TestCutHostsThatCannotServeHoldFewElections(t *testing.T) {
+	forEachCutPair(t, []int{0, 1}, func(c cutPair) {
+		c.cut()
+		for _, h := range c.members() {
+			c.loseCarrier(h, device)
+			c.loseCarrier(h, secondNIC)
+		}
+		c.settle()
+		before := c.monitor.elections
+		c.wantHolders(nil, nil)
+		if n := c.monitor.elections - before; n > 0 {
+			c.fail("%d elections were won within a minute, want none", n)
+		}
+	})
+}
+
 // TestOffersDoNotCancelEachOther gives each host a group that only the other can serve. Groups can
-// move only to the leader, so three of the four groups must end up being served.
+// move only to the leader. Without a backlog the leadership changes only once, so one group stays down.
 func TestOffersDoNotCancelEachOther(t *testing.T) {
 	forEachCutPair(t, []int{0, 0, 1, 1}, func(c cutPair) {
 		want := []*host{c.n1, nil, c.n1, c.n2}
 		if c.leader() == c.n2 {
 			want = []*host{c.n1, c.n2, nil, c.n2}
+		}
+		if c.env.WitnessBacklog {
+			want = []*host{c.n1, c.n2, c.n1, c.n2}
 		}
 		c.cut()
 		c.loseCarrier(c.n1, secondNIC)

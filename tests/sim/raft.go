@@ -217,6 +217,7 @@ func (w *World) campaign(i int, mode raftmodel.Campaign) bool {
 		}
 	}
 	if !won {
+		w.fetchBacklogSoon(h, mode)
 		return false
 	}
 	w.monitor.elections++
@@ -250,6 +251,9 @@ func (h *host) notifyLeader() {
 		ev.ID = h.w.raft.ID(l.Server)
 	}
 	h.post(ev)
+	if h.w.env.WitnessBacklog && !h.isSharedWitness() { // a follower with a leader does not ask
+		h.post(core.WitnessBacklogChanged{Complete: ev.Self || ev.ID.IsZero()})
+	}
 }
 
 // appendCommand appends cmd to the log of the leader l and starts replicating it.

@@ -46,3 +46,13 @@ func (w *World) changeEveryGroup(change func(*fsm.Group)) bool {
 	}
 	return w.submitCommand(fsm.Command{Replace: &fsm.Replace{Seen: doc.Revision, Document: doc}})
 }
+
+// useSharedWitness handles the setting `witness`, which makes the last host a shared witness. With the value
+// backlog, the witness keeps one.
+func (e *Env) useSharedWitness(keepsBacklog bool) {
+	e.SharedWitness = true
+	e.WitnessBacklog = keepsBacklog
+	e.ExactElections = true
+	e.Level = fsm.Level
+	e.Document.MaxHold = max(e.Document.MaxHold, sharedWitnessLease)
+}

@@ -111,8 +111,8 @@ func (r *Recorder) OnProposed(report *fsm.Report, err error) {
 }
 
 // shouldDefer reports whether entries that only add to the event history must wait. They must
-// while a host with the whole log reaches a shared witness, but not this node, the leader. Any further
-// entry would cost that host the witness's vote, so it could not take over for the rest of the cut.
+// while a host with the whole log reaches a shared witness, but not this node, the leader. Unless the
+// witness keeps a backlog, any further entry would cost that host the witness's vote for the rest of the cut.
 func shouldDefer(s *core.NodeState) bool {
 	isCutOff := func(n fsm.Node) bool {
 		return n.Role == fsm.Member && s.IsCaughtUp(n.ID) && !s.HasMutualContact(n.ID) &&

@@ -15,8 +15,8 @@ import (
 // from the witness for one probe interval, in which the other host takes the groups for which it is
 // eligible. The rest keep their assignments, and this host resumes them after the offer.
 //
-// No group can come back during the cut. The other host must lead and commit to take a group, and from
-// then on the witness has entries that this host lacks, and refuses to vote for it.
+// The other host must lead and commit to take a group, and from then on the witness has entries that this
+// host lacks. A group can therefore come back during the cut only if the witness keeps a backlog.
 //
 // An offer interrupts the groups that are served, and this host does not learn its outcome. Each group
 // therefore causes at most one offer until the hosts have been in contact again.
@@ -116,7 +116,7 @@ func (m *Manager) wouldServeBetter(id fsm.InstanceID, own election.GroupState) b
 		return false
 	}
 	if own.Phase == election.PhaseServing {
-		// This is stricter than placement, because the group cannot come back during the cut.
+		// This is stricter than placement, because the group may not come back during the cut.
 		return !eligibility.Of(report.Unfit).MayPreventService() && report.Checks.Trend != election.TrendDoubtful
 	}
 	return report.Unfit.MayServe()

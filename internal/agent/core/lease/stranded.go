@@ -29,8 +29,9 @@ func (m *Manager) probeInterval() time.Duration { return m.shared.Lease*3/2 + pr
 func (m *Manager) withholdsFromWitness(groups []election.GroupState) bool {
 	w := &m.witness
 	m.updateOffer(groups)
+	m.shared.Stranded = m.isStranded(groups)
 	switch {
-	case !m.isStranded(groups):
+	case !m.shared.Stranded:
 		w.strandedSince = 0
 	case w.strandedSince == 0:
 		w.strandedSince = m.shared.Now
