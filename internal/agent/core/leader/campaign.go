@@ -10,7 +10,8 @@ import (
 // MaybeCampaign starts an election if the leader is lost and this node's time slot has come.
 func (c *Controller) MaybeCampaign() {
 	c.CampaignAt = 0
-	leader := c.leaderToWatch()
+	c.inferred.update(c.shared)
+	leader := c.inferred.leaderToWatch(c.shared)
 	at, ok := c.shared.Detector.NextCampaign(c.shared.Now, leader.ID, c.shared.VoterLog.Last,
 		c.shared.IsWitness, c.lastCampaign)
 	if !ok || c.shared.Stopping || c.shared.IsSelfRemoved() {
@@ -28,31 +29,6 @@ func (c *Controller) MaybeCampaign() {
 	c.shared.Log(core.Info, "starting an election: a majority cannot reach the leader",
 		"leader", c.shared.NodeName(leader.ID))
 	c.shared.Emit(core.Campaign{Term: leader.Term})
-}
-
-// leaderToWatch returns the leader whose loss makes this node campaign. That is the last known leader, except
-// on a deposed leader that is cut from the only other host. If the shared witness follows a later leader, that
-// must be the other host, and this host can replace it with the witness's backlog. A stranded host does not,
-// or two such hosts would replace each other for ever.
-func (c *Controller) leaderToWatch() core.LeaderChanged {
-	s := c.shared
-	isDeposed := s.Leader.ID == s.Self.ID && !s.Leader.Self
-	if !isDeposed || s.Stranded || !s.CanCatchUpFromWitness(s.Self.ID) {
-		return s.Leader
-	}
-	var hosts []fsm.InstanceID
-	var term uint64
-	for _, id := range s.VoterLog.Last.Voters {
-		if peer := s.Peer(id); peer.NeverLeads {
-			term = peer.LeaderTerm
-		} else if id != s.Self.ID {
-			hosts = append(hosts, id)
-		}
-	}
-	if len(hosts) != 1 || term <= s.Leader.Term {
-		return s.Leader
-	}
-	return core.LeaderChanged{ID: hosts[0], Term: term}
 }
 
 // hasMissedElection reports whether another voter knows a leader of a later Raft term than this node does.

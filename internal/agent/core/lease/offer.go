@@ -10,7 +10,7 @@ import (
 )
 
 // A host that is cut off from the other hosts beside a shared witness cannot give up a single group:
-// the witness relays nothing, so the other host can only find the whole host lost. A host that serves
+// the witness relays no reports, so the other host can only find the whole host lost. A host that serves
 // only some of its groups, or fails a health check, therefore makes an offer. It withholds its renewals
 // from the witness for one probe interval, in which the other host takes the groups for which it is
 // eligible. The rest keep their assignments, and this host resumes them after the offer.
