@@ -22,8 +22,6 @@ type Exception struct {
 	Script string
 	// MaxOutage, if not zero, limits the additional outage.
 	MaxOutage time.Duration
-	// StaysDown allows the VIP to be down until the hosts that are off return.
-	StaysDown bool
 }
 
 var (
@@ -35,9 +33,6 @@ var (
 	coldStart = Exception{Reason: "cold start", MaxOutage: 5 * second}
 	// keepalived runs only notify_stop when it is stopped, and this pair has none.
 	stopHook = Exception{Reason: "`backup` hook at shutdown", Script: "n1 backup"}
-	// If the Raft log has grown while the returning host was off, that host cannot be elected. It
-	// grows with each new owner or leader. Otherwise the event is an ordinary cold start.
-	staleHost = Exception{Reason: "cold start or outdated log", StaysDown: true}
 )
 
 const second = time.Second
@@ -104,12 +99,12 @@ var Events = []Event{
 	},
 	{
 		Name: "power-standby-first-returns", Title: "Power cut after the standby failed; the owner stays off",
-		Exception: staleHost,
+		Exception: coldStart,
 		steps:     []step{cutPower(standby), wait(5 * second), blackout, boot(standby, witness)},
 	},
 	{
 		Name: "power-owner-first-returns", Title: "Power cut after the owner failed; the standby stays off",
-		Exception: staleHost,
+		Exception: coldStart,
 		steps:     []step{cutPower(owner), wait(5 * second), blackout, boot(owner, witness)},
 	},
 }

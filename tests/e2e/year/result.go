@@ -15,10 +15,9 @@ const OutageMargin = 500 * time.Millisecond
 
 // A Result is what a client and an operator saw of one event.
 type Result struct {
-	Outage    time.Duration  `json:"outage_ns"`  // total time in which new connections failed
-	StaysDown bool           `json:"stays_down"` // the outage lasted until the hosts that were off returned
-	Broken    int            `json:"broken"`     // how often the lasting connection broke
-	Scripts   map[string]int `json:"scripts"`    // runs by host and state, such as "n1 backup"
+	Outage    time.Duration  `json:"outage_ns"` // total time in which new connections failed
+	Broken    int            `json:"broken"`    // how often the lasting connection broke
+	Scripts   map[string]int `json:"scripts"`   // runs by host and state, such as "n1 backup"
 	TwoOwners time.Duration  `json:"two_owners_ns"`
 }
 
@@ -37,17 +36,16 @@ func totalOutage(successes, failures []lab.Instant, from, to lab.Instant) (total
 
 // A Loss says in what way quorate was worse than keepalived. The zero value means in none.
 type Loss struct {
-	Outage    time.Duration // additional, if that exceeds OutageMargin
-	StaysDown bool
-	Broken    int      // additional broken connections
-	Scripts   []string // additional runs, sorted
+	Outage  time.Duration // additional, if that exceeds OutageMargin
+	Broken  int           // additional broken connections
+	Scripts []string      // additional runs, sorted
 }
 
 // Compare returns quorate's loss in an event. A run of a script is additional unless keepalived has
 // one on the same host for the same state.
 func Compare(keepalived, quorate Result) Loss {
-	loss := Loss{StaysDown: quorate.StaysDown && !keepalived.StaysDown, Broken: max(0, quorate.Broken-keepalived.Broken)}
-	if extra := quorate.Outage - keepalived.Outage; extra > OutageMargin && !quorate.StaysDown {
+	loss := Loss{Broken: max(0, quorate.Broken-keepalived.Broken)}
+	if extra := quorate.Outage - keepalived.Outage; extra > OutageMargin {
 		loss.Outage = extra
 	}
 	for _, script := range slices.Sorted(maps.Keys(quorate.Scripts)) {
@@ -60,15 +58,12 @@ func Compare(keepalived, quorate Result) Loss {
 
 // IsZero reports whether quorate was no worse than keepalived.
 func (l Loss) IsZero() bool {
-	return l.Outage == 0 && !l.StaysDown && l.Broken == 0 && len(l.Scripts) == 0
+	return l.Outage == 0 && l.Broken == 0 && len(l.Scripts) == 0
 }
 
 // String lists the parts of the loss.
 func (l Loss) String() string {
 	var parts []string
-	if l.StaysDown {
-		parts = append(parts, "the VIP stays down")
-	}
 	if l.Outage > 0 {
 		parts = append(parts, fmt.Sprintf("down for %.1f s longer", l.Outage.Seconds()))
 	}
@@ -87,7 +82,7 @@ func (x Exception) Unexcused(l Loss) Loss {
 	case x.Reason == "":
 		return l
 	case x.Script == "":
-		rest := Loss{StaysDown: l.StaysDown && !x.StaysDown}
+		var rest Loss
 		if x.MaxOutage > 0 && l.Outage > x.MaxOutage {
 			rest.Outage = l.Outage
 		}

@@ -25,16 +25,14 @@ func TestUnexcusedLoss(t *testing.T) {
 		exception Exception
 		want      Loss
 	}{
-		"equal":                {quorate: keepalived},
-		"better":               {},
-		"within the margin":    {quorate: Result{Outage: second + OutageMargin}},
-		"longer outage":        {quorate: Result{Outage: 2 * second}, want: Loss{Outage: second}},
-		"additional break":     {quorate: Result{Broken: 2}, want: Loss{Broken: 1}},
-		"excused altogether":   {quorate: Result{Outage: 9 * second, Broken: 2}, exception: noMajority},
-		"excused to be down":   {quorate: Result{StaysDown: true}, exception: staleHost},
-		"must not remain down": {quorate: Result{StaysDown: true}, exception: coldStart, want: Loss{StaysDown: true}},
-		"cold start":           {quorate: Result{Outage: 6 * second}, exception: coldStart},
-		"slow cold start":      {quorate: Result{Outage: 7 * second}, exception: coldStart, want: Loss{Outage: 6 * second}},
+		"equal":              {quorate: keepalived},
+		"better":             {},
+		"within the margin":  {quorate: Result{Outage: second + OutageMargin}},
+		"longer outage":      {quorate: Result{Outage: 2 * second}, want: Loss{Outage: second}},
+		"additional break":   {quorate: Result{Broken: 2}, want: Loss{Broken: 1}},
+		"excused altogether": {quorate: Result{Outage: 9 * second, Broken: 2}, exception: noMajority},
+		"cold start":         {quorate: Result{Outage: 6 * second}, exception: coldStart},
+		"slow cold start":    {quorate: Result{Outage: 7 * second}, exception: coldStart, want: Loss{Outage: 6 * second}},
 		"script on the other host": {
 			quorate: Result{Scripts: map[string]int{"n1 master": 1}},
 			want:    Loss{Scripts: []string{"n1 master"}},

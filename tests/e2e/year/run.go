@@ -22,8 +22,6 @@ const (
 	pollInterval = 250 * time.Millisecond
 	// settleTime is how long a site must be steady. It gives the notify scripts time to run.
 	settleTime = 2 * time.Second
-	// downTime is how long the VIP must be down after the last step to count as staying down.
-	downTime = 20 * time.Second
 )
 
 // Conditions fixes two circumstances of an event that are random in production.
@@ -106,18 +104,8 @@ func (s *Site) record(ctx context.Context, e Event) (Result, error) {
 			return Result{}, err
 		}
 	}
-	staysDown := e.Exception.StaysDown && s.staysDown(ctx)
-	var err error
-	if !staysDown {
-		err = s.settle(ctx)
-	}
+	err := s.settle(ctx)
 	result, logErr := s.resultSince(from)
-	result.StaysDown = staysDown
-	if staysDown {
-		if err = boot(allRoles...)(ctx, s); err == nil {
-			err = s.settle(ctx)
-		}
-	}
 	result.TwoOwners = lab.TotalLength(lab.Overlaps([]lab.Trace{s.Probe.TraceBetween(from, lab.Now())}))
 	return result, errors.Join(err, logErr)
 }
@@ -135,17 +123,6 @@ func (s *Site) resultSince(from lab.Instant) (Result, error) {
 		result.Scripts[strings.TrimSpace(line)]++
 	}
 	return result, err
-}
-
-// staysDown reports whether the client cannot connect within downTime.
-func (s *Site) staysDown(ctx context.Context) bool {
-	from := lab.Now()
-	for lab.Now().Sub(from) < downTime && lab.Sleep(ctx, pollInterval) == nil {
-		if len(s.client.connected.between(from, lab.Now())) > 0 {
-			return false
-		}
-	}
-	return true
 }
 
 // settle waits until the site has been steady for settleTime.

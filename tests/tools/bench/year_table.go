@@ -13,8 +13,7 @@ import (
 // everything else is the worst of any run.
 type yearSummary struct {
 	year.Result
-	outages  []float64 // of each run, in seconds
-	runsDown int       // the runs in which the VIP stayed down
+	outages []float64 // of each run, in seconds
 }
 
 func (r *report) summarizeYear(who year.Contender, e year.Event) yearSummary {
@@ -24,10 +23,6 @@ func (r *report) summarizeYear(who year.Contender, e year.Event) yearSummary {
 			continue
 		}
 		s.outages = append(s.outages, t.Outage.Seconds())
-		if t.StaysDown {
-			s.StaysDown = true
-			s.runsDown++
-		}
 		s.Broken = max(s.Broken, t.Broken)
 		s.TwoOwners = max(s.TwoOwners, t.TwoOwners)
 		for script, runs := range t.Scripts {
@@ -80,10 +75,6 @@ func (s yearSummary) cell() string {
 	var parts []string
 	shortest, longest := slices.Min(s.outages), slices.Max(s.outages)
 	switch {
-	case s.runsDown == len(s.outages):
-		parts = append(parts, "stays down")
-	case s.StaysDown:
-		parts = append(parts, fmt.Sprintf("stays down in %d of %d runs", s.runsDown, len(s.outages)))
 	case longest-shortest > year.OutageMargin.Seconds():
 		parts = append(parts, fmt.Sprintf("%.1f s (%.1f–%.1f)", s.Outage.Seconds(), shortest, longest))
 	case s.Outage > 0:
