@@ -11,11 +11,14 @@ import (
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/agent/core/lease"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/forecast"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/placement"
+	"github.com/quorate/quorate/internal/protocol/feature"
 	"github.com/quorate/quorate/tests/testutil/coretest"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
@@ -506,4 +509,39 @@ func spreadCluster(nodes, groups int) (nodestatus.Status, *placement.Inputs) {
 		s.VIPs = append(s.VIPs, nodestatus.VIPStatus{Name: g.Name, Open: true})
 	}
 	return s, in
+}
+
+// TestLaggingHostBesideSharedWitness checks that a host that lacks entries is a successor only if the witness
+// keeps them, and every host can fetch them.
+func TestLaggingHostBesideSharedWitness(t *testing.T) {
+	gate := feature.WitnessBacklog.Level()
+	for _, tt := range []struct {
+		level    uint8
+		complete bool
+		want     string
+	}{
+		{gate, true, "healthy n2"},
+		{gate, false, "unknown settling"},
+		{gate - 1, true, "unknown settling"},
+	} {
+		f := &fixture{Cluster: coretest.NewCluster(t, 2, 0)}
+		witness := fsm.Node{ID: fsm.InstanceID{3}, Name: "witness", Role: fsm.Witness}
+		witness.Address = netip.MustParseAddrPort("10.0.0.3:7950")
+		f.Nodes = append(f.Nodes, witness)
+		f.EditRenewal = func(n fsm.Node, r *election.Renewal) {
+			if n == witness {
+				r.Lease = lease.SharedWitnessLease
+			}
+		}
+		f.Apply(fsm.Command{Enrol: &fsm.Enrol{Node: witness}})
+		f.SetVoters(f.Nodes...)
+		f.Apply(fsm.Command{Raise: &fsm.Raise{Level: tt.level}})
+		f.Assign(0)
+		f.Lagging[f.Nodes[1].ID] = true
+		f.Step(core.WitnessBacklogChanged{Complete: tt.complete})
+		f.Run(3 * time.Second)
+		if got := summarize(f.status().VIPs[0].Forecast.IfFails); got != tt.want {
+			t.Errorf("at level %d, with a complete backlog: %t, the forecast = %q, want %q", tt.level, tt.complete, got, tt.want)
+		}
+	}
 }

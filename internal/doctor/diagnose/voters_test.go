@@ -38,6 +38,14 @@ func withWitness(members []nodestatus.MemberStatus, lagging ...int) []nodestatus
 	return members
 }
 
+// withBacklog reports that the witness has the entries that the members lack.
+func withBacklog(members []nodestatus.MemberStatus) []nodestatus.MemberStatus {
+	for i := range members {
+		members[i].BacklogOnWitness = members[i].Lagging
+	}
+	return members
+}
+
 func TestFaultTolerance(t *testing.T) {
 	for _, tc := range []struct {
 		members []nodestatus.MemberStatus
@@ -56,8 +64,9 @@ func TestFaultTolerance(t *testing.T) {
 		{voters(3, "1>2", "2>1", "1>3", "3>1", "2>3", "3>2"), -1},
 		{withWitness(voters(3)), 1},
 		{withWitness(voters(5), 4), 2},
-		{withWitness(voters(5), 4, 5), 1},  // if 1 and 2 fail, only the witness has the whole log
-		{withWitness(voters(3), 2), 0},     // if 1 fails, only the witness has the whole log
+		{withWitness(voters(5), 4, 5), 1}, // if 1 and 2 fail, only the witness has the whole log
+		{withWitness(voters(3), 2), 0},    // if 1 fails, only the witness has the whole log
+		{withBacklog(withWitness(voters(3), 2)), 1},
 		{withWitness(voters(3, "1>3")), 0}, // if 2 fails, 1 has no majority, and the witness cannot lead
 	} {
 		if got := FaultTolerance(tc.members); got != tc.want {

@@ -17,9 +17,9 @@ type Witness struct {
 	Host    *Host
 	Address netip.AddrPort // at which the nodes reach it
 	Dir     string         // path of the data directory
+	Program []string       // see NewWitness
 
-	program []string
-	proc    *Process
+	proc *Process
 }
 
 // NewWitness returns a witness at the host's IPv4 address, and does not start it. program is the
@@ -29,12 +29,12 @@ func (h *Host) NewWitness(program ...string) *Witness {
 		Host:    h,
 		Address: netip.AddrPortFrom(h.IPv4, 7950),
 		Dir:     filepath.Join(h.lab.dir, h.Name+"-witness"),
-		program: program,
+		Program: program,
 	}
 }
 
 func (w *Witness) commandLine(flags ...string) []string {
-	return slices.Concat(w.program, []string{"witness", "--dir", w.Dir}, flags)
+	return slices.Concat(w.Program, []string{"witness", "--dir", w.Dir}, flags)
 }
 
 // Start starts the witness, which must not be running already.

@@ -1,7 +1,6 @@
 package scenarios
 
 import (
-	"fmt"
 	"os/exec"
 	"slices"
 	"sync"
@@ -87,13 +86,8 @@ func checkWitnessRuns(t *testing.T, witness *lab.Process) {
 // use it.
 func startSharedARMWitness(t *testing.T, c *lab.Cluster) *lab.Process {
 	t.Helper()
-	w := c.Nodes[2].Host.NewWitness(emulatedARM(t)...)
-	must.Do(t, w.Start())
+	w := startSharedWitness(t, c, emulatedARM(t)...)
 	checkLogAtEnd(t, w.Process())
-	token := must.Get(w.Token(t.Context()))(t)
-	for _, server := range c.Nodes[:2] {
-		editConfig(t, server, fmt.Sprintf(", %s]", w.Address), fmt.Sprintf("]\nwitness: %q", token))
-	}
 	return w.Process()
 }
 

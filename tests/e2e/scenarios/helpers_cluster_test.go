@@ -198,3 +198,16 @@ func waitForHellos(t *testing.T, c *lab.Cluster) {
 	})
 	time.Sleep(5 * time.Second)
 }
+
+// startSharedWitness runs `quorate witness` on the third host of a cluster that has not started, and
+// configures the other two to use it.
+func startSharedWitness(t *testing.T, c *lab.Cluster, program ...string) *lab.Witness {
+	t.Helper()
+	w := c.Nodes[2].Host.NewWitness(program...)
+	must.Do(t, w.Start())
+	token := must.Get(w.Token(t.Context()))(t)
+	for _, server := range c.Nodes[:2] {
+		editConfig(t, server, fmt.Sprintf(", %s]", w.Address), fmt.Sprintf("]\nwitness: %q", token))
+	}
+	return w
+}

@@ -41,10 +41,12 @@ func (c *testCluster) awaitLeaderTerm() uint64 {
 	return c.leaderTerm()
 }
 
-// TestStaleHostStopsCampaigning checks that a host that lacks an entry of the shared witness does not keep
-// raising the term after the leader's death, and that the cluster recovers when the leader returns.
+// TestStaleHostStopsCampaigning checks that a host that lacks an entry of the shared witness, and cannot
+// fetch it, does not keep raising the term after the leader's death. The cluster must recover when the leader
+// returns.
 func TestStaleHostStopsCampaigning(t *testing.T) {
-	forEachPair(t, func(c *testCluster, _ *sharedWitness) {
+	forEachPair(t, func(c *testCluster, w *sharedWitness) {
+		w.diskFull.Store(true)
 		c.form()
 		leader, stale := c.hosts[0], c.hosts[1]
 		c.prepare(leader)

@@ -163,6 +163,7 @@ var mutants = []mutant{
 		body: `return 0, nil`,
 		test: "./election/raftnode TestUncommittedEntriesBelowSnapshot",
 	},
+	{rule: "adopt-only-newer-log", body: `return true`, test: "./election/raftnode TestReplayedBacklog"},
 	{rule: "list-unconfirmed-holders", body: ``, test: "./tests/sim TestUnconfirmedHold"},
 	{rule: "await-unconfirmed-holder", body: `return nil`, test: "./tests/sim TestUnconfirmedHold"},
 	{rule: "unlist-after-holder-applied", body: `return true`, test: "./tests/sim TestUnconfirmedHold"},

@@ -1,0 +1,289 @@
+package raftnode
+
+import (
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/backlog"
+	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/tier"
+)
+
+// TestReplayedBacklog offers a restarted host, which does not know what is committed, the genuine but
+// overwritten entries of an earlier leader. Adopting them would lose committed entries.
+func TestReplayedBacklog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newWitnessedPair(t)
+		fork := must.Get(p.hosts[0].stores.lastPosition())(t)
+		lost := backlog.Entry{Position: position{Term: fork.Term, Index: fork.Index + 1}, PrevTerm: fork.Term}
+		lost.Sealed = must.Get(p.hosts[0].sealer())(t).sealEntry(lost, &raft.Log{Type: raft.LogNoop})
+		must.Do(t, p.forkFirstHost(1).stop())
+
+		p.witness.locked(func() { p.witness.cut[p.hosts[1].self.ID.String()] = true })
+		h := p.start(1)
+		want := must.Get(h.stores.lastPosition())(t)
+		adopted, err := h.adoptBacklog(t.Context(), h.raft.Load(), backlog.Reply{Entries: []backlog.Entry{lost}})
+		if got := must.Get(h.stores.lastPosition())(t); adopted || err == nil || got != want {
+			t.Errorf("adoptBacklog() = %t, %v, and the log ends at %+v; want an error and %+v", adopted, err, got, want)
+		}
+	})
+}
+
+// TestTamperedBacklog checks that a host takes nothing from a backlog that the witness has changed, reports
+// that, and catches up once the witness behaves.
+func TestTamperedBacklog(t *testing.T) {
+	for name, tamper := range map[string]func(entries []backlog.Entry) []backlog.Entry{
+		"changed data": func(e []backlog.Entry) []backlog.Entry {
+			last := &e[len(e)-1]
+			last.Sealed = slices.Clone(last.Sealed)
+			last.Sealed[len(last.Sealed)/2] ^= 1
+			return e
+		},
+		"swapped data": func(e []backlog.Entry) []backlog.Entry {
+			e[1].Sealed, e[2].Sealed = e[2].Sealed, e[1].Sealed
+			return e
+		},
+		"raised term":         func(e []backlog.Entry) []backlog.Entry { e[len(e)-1].Term++; return e },
+		"missing first entry": func(e []backlog.Entry) []backlog.Entry { return e[1:] },
+		"missing entry":       func(e []backlog.Entry) []backlog.Entry { return slices.Delete(e, 1, 2) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				p := newWitnessedPair(t)
+				must.Do(t, p.forkFirstHost(0).stop())
+				p.witness.restart()
+				p.witness.locked(func() {
+					p.witness.tamper = func(r *backlog.Reply) { r.Entries = tamper(slices.Clone(r.Entries)) }
+				})
+				h := p.start(0)
+				want := h.Stats()
+				time.Sleep(time.Minute)
+				got := h.Stats()
+				if got.LastIndex != want.LastIndex || got.Term != want.Term || h.BacklogState() != BacklogIncomplete {
+					t.Errorf("the host is at entry %d and term %d with backlog state %d, want %d, %d and BacklogIncomplete",
+						got.LastIndex, got.Term, h.BacklogState(), want.LastIndex, want.Term)
+				}
+				p.witness.locked(func() { p.witness.tamper = nil })
+				time.Sleep(backlogBackoff.Max)
+				p.awaitCommit(h)
+			})
+		})
+	}
+}
+
+// commitUnsealed commits an entry that is too large to seal, and waits for the snapshot that replaces it.
+func (p *witnessedPair) commitUnsealed(leader *host) {
+	_ = leader.Propose(p.t.Context(), largeCommand(backlog.MaxEntryData)) // the state machine rejects it
+	waitUntil(p.t, "the witness has a snapshot", func() bool { return p.witness.stored().Snapshot.Index != 0 })
+}
+
+func largeCommand(size int) fsm.Command {
+	return fsm.Command{Assign: &fsm.Assign{Group: strings.Repeat("x", size)}}
+}
+
+// TestSnapshotReplacesLongerLog lets a host return with uncommitted entries that reach beyond the snapshot in
+// the backlog. hashicorp/raft forgets those only when it appends an entry.
+func TestSnapshotReplacesLongerLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newWitnessedPair(t)
+		leader := p.forkFirstHost(50)
+		p.commitUnsealed(leader)
+		want := leader.AppliedIndex()
+		must.Do(t, leader.stop())
+		h := p.start(0)
+		p.awaitCommit(h)
+		if got := h.AppliedIndex(); got <= want || got > want+10 {
+			t.Errorf("the host has applied entry %d, want one soon after the other host's entry %d", got, want)
+		}
+	})
+}
+
+// TestBacklogWithRetiredKey checks that a host ignores the entries that it has, which the witness may still
+// store under a key that no longer exists.
+func TestBacklogWithRetiredKey(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newWitnessedPair(t)
+		leader := p.forkFirstHost(0)
+		p.witness.locked(func() { p.witness.cut[leader.self.ID.String()] = true }) // so the floor stays
+		time.Sleep(2 * defaultCommitTimeout)
+		p.start(0)
+		p.witness.locked(func() { p.witness.cut[p.hosts[0].self.ID.String()] = true })
+		p.waitOnAll("the hosts have the witness's entries", func(h *host) bool { return h.AppliedIndex() >= p.witness.stored().End().Index })
+		p.stopAll()
+
+		p.keys = [][]byte{testKey(2)}
+		p.witness.locked(func() { clear(p.witness.cut) })
+		p.awaitCommit(p.start(1))
+		must.Do(t, p.hosts[1].stop())
+		p.awaitCommit(p.start(0))
+	})
+}
+
+// TestBacklogIsEmptyWhileHostsKeepUp also checks that the backlog is deleted when a lagging host is back.
+func TestBacklogIsEmptyWhileHostsKeepUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newWitnessedPair(t)
+		leader := p.forkFirstHost(0)
+		p.start(0)
+		waitUntil(t, "the backlog is empty", func() bool { return len(p.witness.stored().Entries) == 0 })
+		var writes int
+		p.witness.locked(func() { writes = len(p.witness.history) })
+		for range 20 {
+			p.awaitCommit(leader)
+			time.Sleep(100 * time.Millisecond)
+		}
+		time.Sleep(time.Minute)
+		p.witness.locked(func() {
+			written := p.witness.history[writes:]
+			if len(written) != 20 || slices.ContainsFunc(written, func(b backlog.Backlog) bool { return len(b.Entries) > 0 }) {
+				t.Errorf("for 20 entries, the witness stored the backlogs %+v; want 20 without entries", written)
+			}
+		})
+	})
+}
+
+func TestLateReplyDoesNotRaiseMatch(t *testing.T) {
+	var p peerState
+	p.claimOverlap(5)
+	p.advanceMatch(5, 10)
+	p.claimOverlap(4)
+	p.advanceMatch(4, 20)
+	if now, next := p.matchIn(5), p.matchIn(6); now != 10 || next != 0 {
+		t.Errorf("matchIn(5) = %d and matchIn(6) = %d after a reply from term 4, want 10 and 0", now, next)
+	}
+}
+
+var backlogSeeds = flag.Int("backlog.seeds", 0, "number of runs of TestAnyTwoVotes; 0 for the default of the tier")
+
+// TestAnyTwoVotes checks under random faults that either host can commit with the witness alone, and that no
+// two hosts apply different entries at one index. At times, the witness replays any backlog that it has had.
+func TestAnyTwoVotes(t *testing.T) {
+	for seed := range uint64(max(*backlogSeeds, tier.Size(2, 10))) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r := &randomPair{
+					witnessedPair: newWitnessedPair(t),
+					rng:           rand.New(rand.NewPCG(seed, 1)),
+					up:            [2]bool{true, true},
+					applied:       map[uint64]uint64{},
+				}
+				for range 6 {
+					r.setReplaying(r.rng.IntN(2) == 0)
+					for range 12 {
+						r.injectFault()
+						r.proposeMany()
+					}
+					r.leaveOneHost(r.rng.IntN(2))
+				}
+				r.stop(0)
+				r.stop(1)
+			})
+		})
+	}
+}
+
+// A randomPair is one run of TestAnyTwoVotes.
+type randomPair struct {
+	*witnessedPair
+	rng     *rand.Rand
+	up      [2]bool
+	applied map[uint64]uint64 // the term of each applied index
+}
+
+func (r *randomPair) setReplaying(replay bool) {
+	w := r.witness
+	rng := rand.New(rand.NewPCG(r.rng.Uint64(), 2))
+	w.locked(func() {
+		w.tamper = nil
+		if replay {
+			w.tamper = func(reply *backlog.Reply) {
+				*reply = w.replyWith(w.history[rng.IntN(len(w.history))])
+				reply.Entries = reply.Entries[:rng.IntN(len(reply.Entries)+1)]
+			}
+		}
+	})
+}
+
+func (r *randomPair) stop(i int) {
+	if !r.up[i] {
+		return
+	}
+	r.up[i] = false
+	must.Do(r.t, r.hosts[i].stop())
+	events, _, _ := r.hosts[i].sink.all()
+	for _, e := range events {
+		if term, known := r.applied[e.State.Index]; known && term != e.State.Term {
+			r.t.Errorf("entry %d was applied with the terms %d and %d, want one", e.State.Index, term, e.State.Term)
+		}
+		r.applied[e.State.Index] = e.State.Term
+	}
+}
+
+func (r *randomPair) ensureStarted(i int) {
+	if r.up[i] {
+		return
+	}
+	r.up[i] = true
+	raft := r.start(i).raft.Load()
+	c := raft.ReloadableConfig()
+	c.TrailingLogs = 20
+	must.Do(r.t, raft.ReloadConfig(c))
+}
+
+func (r *randomPair) injectFault() {
+	i := r.rng.IntN(2)
+	h, other := r.hosts[i], r.hosts[1-i]
+	switch r.rng.IntN(10) {
+	case 0:
+		r.stop(i)
+	case 1, 2:
+		r.ensureStarted(i)
+	case 3:
+		r.trans[h.addr].Disconnect(other.addr)
+		r.trans[other.addr].Disconnect(h.addr)
+	case 4:
+		r.witness.locked(func() { r.witness.cut[string(h.id)] = !r.witness.cut[string(h.id)] })
+	case 5:
+		r.witness.restart()
+	case 6, 7:
+		_ = h.Campaign(r.t.Context()) // the host may be down
+	case 8:
+		if r.up[i] {
+			_ = h.raft.Load().Snapshot().Error() // there may be nothing new
+		}
+	case 9:
+		if r.up[i] {
+			h.raft.Load().Apply(must.Get(largeCommand(backlog.CompactSize).Encode())(r.t), time.Millisecond)
+		}
+	}
+}
+
+func (r *randomPair) proposeMany() {
+	for range []int{0, 1, 1, 2, 3, 5, 8, 70, 140}[r.rng.IntN(9)] {
+		for _, h := range r.hosts {
+			_ = r.tryCommit(h, time.Millisecond) // only a leader can succeed
+		}
+	}
+	time.Sleep(time.Duration(r.rng.IntN(2500)) * time.Millisecond)
+}
+
+// leaveOneHost requires that one host commits with an honest witness. The host restarts, which ends any pause
+// after a useless backlog.
+func (r *randomPair) leaveOneHost(i int) {
+	r.stop(0)
+	r.stop(1)
+	r.setReplaying(false)
+	r.witness.locked(func() { clear(r.witness.cut) })
+	r.witness.restart()
+	r.ensureStarted(i)
+	r.awaitCommit(r.hosts[i])
+}
