@@ -63,6 +63,16 @@ func (f *Follower) BacklogStatus() backlog.Status {
 	}
 }
 
+// BacklogStatusFor is like BacklogStatus for the host that has sent a request. That host may be below the
+// floor, for example if its disk was restored from a copy.
+func (f *Follower) BacklogStatusFor(r *backlog.FetchRequest) backlog.Status {
+	status := f.BacklogStatus()
+	if stored := f.backlogs.stored; r.LastLogIndex < stored.Floor && stored.Snapshot.Index == 0 {
+		status.Complete = false
+	}
+	return status
+}
+
 // BacklogFor returns the stored backlog if the host's log is the only reason to refuse it the vote, and
 // otherwise an empty one. A host that adopts the backlog campaigns at once, which must not disturb a
 // working leader or another host's election.

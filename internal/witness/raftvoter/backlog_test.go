@@ -213,3 +213,14 @@ func TestBacklogFor(t *testing.T) {
 		}
 	}
 }
+
+func TestBacklogIsIncompleteBelowFloor(t *testing.T) {
+	f := newStoringFollower(t)
+	f.send(request(2, at(0, 0), 2, 2, 2), 3, 0)
+	for last, want := range map[uint64]bool{2: false, 3: true} {
+		r := &backlog.FetchRequest{RequestVoteRequest: raft.RequestVoteRequest{LastLogTerm: 2, LastLogIndex: last}}
+		if got := f.BacklogStatusFor(r).Complete; got != want {
+			t.Errorf("with the floor 3, the backlog is complete for a log that ends at %d: %t, want %t", last, got, want)
+		}
+	}
+}

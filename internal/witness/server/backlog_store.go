@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"os"
 	"path/filepath"
 	"slices"
@@ -102,6 +103,19 @@ func (s *backlogStore) logRefusal(err error) error {
 	return err
 }
 
+// withChecksum appends a CRC-32 to a stored value. The witness cannot verify a seal, and would otherwise
+// report a corrupt backlog as complete until a host needs it.
+func withChecksum(b []byte) []byte { return binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE(b)) }
+
+// withoutChecksum undoes withChecksum. It returns nil if the checksum is wrong.
+func withoutChecksum(b []byte) []byte {
+	n := len(b) - crc32.Size
+	if n < 0 || binary.BigEndian.Uint32(b[n:]) != crc32.ChecksumIEEE(b[:n]) {
+		return nil
+	}
+	return b[:n]
+}
+
 func entryKey(cluster fsm.ClusterID, index uint64) []byte {
 	return binary.BigEndian.AppendUint64(slices.Clone(cluster[:]), index)
 }
@@ -110,7 +124,7 @@ func entryKey(cluster fsm.ClusterID, index uint64) []byte {
 func storedEntries(bucket *bbolt.Bucket, cluster fsm.ClusterID) (keys [][]byte, entries []backlog.Entry) {
 	c := bucket.Cursor()
 	for k, v := c.Seek(entryKey(cluster, 0)); bytes.HasPrefix(k, cluster[:]); k, v = c.Next() {
-		e, err := backlog.DecodeEntry(v)
+		e, err := backlog.DecodeEntry(withoutChecksum(v))
 		if err != nil || !bytes.Equal(k, entryKey(cluster, e.Index)) {
 			e = backlog.Entry{}
 		}
@@ -129,12 +143,12 @@ func readBacklog(bucket *bbolt.Bucket, cluster fsm.ClusterID) backlog.Backlog {
 			first = i
 		}
 	}
-	return backlog.Backlog{Floor: decodeUint64(bucket.Get(cluster[:]))}.Append(entries[first:])
+	return backlog.Backlog{Floor: decodeUint64(withoutChecksum(bucket.Get(cluster[:])))}.Append(entries[first:])
 }
 
 // putBacklog stores the floor and the entries of b. It rewrites no entry that is already stored.
 func putBacklog(bucket *bbolt.Bucket, cluster fsm.ClusterID, b backlog.Backlog) error {
-	err := bucket.Put(cluster[:], binary.BigEndian.AppendUint64(nil, b.Floor))
+	err := bucket.Put(cluster[:], withChecksum(binary.BigEndian.AppendUint64(nil, b.Floor)))
 	keys, entries := storedEntries(bucket, cluster)
 	for i, e := range entries {
 		if !b.Has(e.Position) {
@@ -143,7 +157,7 @@ func putBacklog(bucket *bbolt.Bucket, cluster fsm.ClusterID, b backlog.Backlog) 
 	}
 	for _, e := range b.Entries {
 		if key := entryKey(cluster, e.Index); bucket.Get(key) == nil {
-			err = errors.Join(err, bucket.Put(key, e.AppendTo(nil)))
+			err = errors.Join(err, bucket.Put(key, withChecksum(e.AppendTo(nil))))
 		}
 	}
 	return err
@@ -180,7 +194,7 @@ func (s *backlogStore) snapshotPath(p raftentry.Position) string {
 // A snapshotFile is a stored snapshot, or the remains of an interrupted write.
 type snapshotFile struct {
 	path     string
-	position raftentry.Position // zero unless the file is a snapshot
+	position raftentry.Position // zero unless the file is an intact snapshot
 	size     int
 }
 
@@ -192,16 +206,25 @@ func (s *backlogStore) listSnapshots() (files []snapshotFile) {
 			continue
 		}
 		f := snapshotFile{path: filepath.Join(dir, d.Name())}
-		size := statOrZero(f.path).Size
 		var p raftentry.Position
 		_, err := fmt.Sscanf(d.Name(), snapshotPrefix+"%d-%d", &p.Term, &p.Index)
-		if err == nil && f.path == s.snapshotPath(p) && size > 0 && size <= backlog.MaxSnapshotSize {
+		if sealed, ok := readSnapshotFile(f.path); ok && err == nil && f.path == s.snapshotPath(p) {
 			f.position = p
-			f.size = int(size)
+			f.size = len(sealed)
 		}
 		files = append(files, f)
 	}
 	return files
+}
+
+// readSnapshotFile returns a sealed snapshot, or false if its file is missing or corrupt.
+func readSnapshotFile(path string) (sealed []byte, ok bool) {
+	if statOrZero(path).Size > backlog.MaxSnapshotSize+crc32.Size {
+		return nil, false
+	}
+	content, err := os.ReadFile(path)
+	sealed = withoutChecksum(content)
+	return sealed, err == nil && len(sealed) > 0
 }
 
 // writeSnapshot stores a snapshot durably, if there is room for it. The snapshot becomes a part of the
@@ -216,7 +239,7 @@ func (s *backlogStore) writeSnapshot(snapshot backlog.Snapshot) error {
 		err = s.server.snapshotBudget.reserve(budgetKey{s.cluster, snapshot.Position}, size)
 	}
 	if err == nil {
-		err = durable.Replace(s.snapshotPath(snapshot.Position), snapshot.Sealed, 0o600)
+		err = durable.Replace(s.snapshotPath(snapshot.Position), withChecksum(snapshot.Sealed), 0o600)
 	}
 	if err != nil {
 		s.removeSnapshot(snapshot.Position)

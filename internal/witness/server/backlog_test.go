@@ -95,9 +95,17 @@ func editDatabase(t *testing.T, dir string, edit func(*boltTx) error) {
 // TestBacklogAfterRestart stores a snapshot and three entries, and changes the directory of the stopped
 // witness. No change may cost a vote, and the witness must not report a damaged backlog as complete.
 func TestBacklogAfterRestart(t *testing.T) {
-	editEntry := func(index uint64, value []byte) func(*testing.T, string, *fakeLeader) {
+	flipBit := func(b []byte) []byte {
+		b = slices.Clone(b)
+		b[len(b)-10] ^= 1 // in the sealed data
+		return b
+	}
+	corruptEntry := func(index uint64) func(*testing.T, string, *fakeLeader) {
 		return func(t *testing.T, dir string, l *fakeLeader) {
-			editDatabase(t, dir, func(tx *boltTx) error { return tx.Bucket(bucketBacklogs).Put(entryKey(l.id, index), value) })
+			editDatabase(t, dir, func(tx *boltTx) error {
+				bucket, key := tx.Bucket(bucketBacklogs), entryKey(l.id, index)
+				return bucket.Put(key, flipBit(bucket.Get(key)))
+			})
 		}
 	}
 	for name, tt := range map[string]struct {
@@ -109,12 +117,18 @@ func TestBacklogAfterRestart(t *testing.T) {
 		"interrupted writes": {func(t *testing.T, dir string, _ *fakeLeader) {
 			clusterDir := filepath.Dir(snapshotFiles(t, dir)[0])
 			for _, name := range []string{".backlog-1-4-123", "backlog-1-2", "backlog-2-4"} {
-				must.Do(t, os.WriteFile(filepath.Join(clusterDir, name), []byte("x"), 0o600))
+				must.Do(t, os.WriteFile(filepath.Join(clusterDir, name), withChecksum([]byte("x")), 0o600))
 			}
 		}, 3, true},
-		"snapshot lost":      {func(t *testing.T, dir string, _ *fakeLeader) { must.Do(t, os.Remove(snapshotFiles(t, dir)[0])) }, 3, false},
-		"corrupt entry":      {editEntry(5, []byte("x")), 1, false},
-		"corrupt last entry": {editEntry(6, []byte("x")), 0, false},
+		"snapshot lost": {func(t *testing.T, dir string, _ *fakeLeader) {
+			must.Do(t, os.Remove(snapshotFiles(t, dir)[0]))
+		}, 3, false},
+		"corrupt snapshot": {func(t *testing.T, dir string, _ *fakeLeader) {
+			path := snapshotFiles(t, dir)[0]
+			must.Do(t, os.WriteFile(path, flipBit(must.Get(os.ReadFile(path))(t)), 0o600))
+		}, 3, false},
+		"corrupt entry":      {corruptEntry(5), 1, false},
+		"corrupt last entry": {corruptEntry(6), 0, false},
 		"an earlier release has stored more": {func(t *testing.T, dir string, l *fakeLeader) {
 			record := raftvoter.Record{Term: 1, Last: raftvoter.Position{Term: 1, Index: 7}}
 			editDatabase(t, dir, func(tx *boltTx) error { return putRecord(tx.Bucket(bucketVotes), l.id, record) })
@@ -253,7 +267,10 @@ func TestStalledFetchDelaysNoCommit(t *testing.T) {
 		defer w.memoryQuota.mu.Unlock()
 		return w.memoryQuota.total >= backlog.MaxSnapshotSize
 	})
-	if s := l.append(0, 10); !s.Complete {
+	if n := len(w.tenants[l.id].largeSlot); n > 0 {
+		t.Fatal("a stalled fetch holds the slot for large Raft requests, want it free")
+	}
+	if s := l.append(0, largeRequestThreshold, largeRequestThreshold); !s.Complete {
 		t.Errorf("the status beside stalled fetches = %+v, want a complete backlog", s)
 	}
 }

@@ -95,19 +95,21 @@ func (c countedConn) Close() error {
 type meteredConn struct {
 	net.Conn
 	tenant  *tenant
-	charged int // the bytes of the current request
-	// The request exceeds largeRequestThreshold and holds the semaphore tenant.largeSlot.
+	charged int           // the bytes of the current request
+	slot    chan struct{} // the tenant's semaphore for large requests of this kind
+	// The request exceeds largeRequestThreshold and holds slot.
 	large          bool
 	handleDuration time.Duration // the time spent handling the request
 }
 
 // finishRequest releases the memory charged for the current request. After a large request, it lets
-// the cluster send the next large one (by freeing tenant.largeSlot) once the throttling delay has
+// the cluster send the next large one (by freeing the slot) once the throttling delay has
 // passed.
 func (m *meteredConn) finishRequest() {
 	if m.large {
 		delay := m.handleDuration + time.Second*time.Duration(m.charged)/largeRequestRate
-		time.AfterFunc(delay, func() { <-m.tenant.largeSlot })
+		slot := m.slot
+		time.AfterFunc(delay, func() { <-slot })
 		_ = m.SetReadDeadline(time.Time{}) // if the connection is closed, the next read reports it
 	}
 	m.tenant.server.memoryQuota.add(m.tenant, -m.charged)
@@ -117,7 +119,7 @@ func (m *meteredConn) finishRequest() {
 }
 
 // Read reads from the connection. Once the request exceeds largeRequestThreshold, Read first
-// acquires tenant.largeSlot, which limits each cluster to one large request at a time.
+// acquires the slot, which limits each cluster to one large request of each kind at a time.
 func (m *meteredConn) Read(p []byte) (n int, err error) {
 	if err := m.throttle(m.charged); err != nil {
 		return 0, err
@@ -142,13 +144,13 @@ func (m *meteredConn) charge(n int) {
 	m.tenant.server.memoryQuota.add(m.tenant, n)
 }
 
-// throttle acquires tenant.largeSlot if a request of the given size is large, and does not hold it yet.
+// throttle acquires the slot if a request of the given size is large, and does not hold it yet.
 func (m *meteredConn) throttle(size int) error {
 	if size <= largeRequestThreshold || m.large {
 		return nil
 	}
 	select {
-	case m.tenant.largeSlot <- struct{}{}:
+	case m.slot <- struct{}{}:
 		m.large = true
 		return m.SetReadDeadline(time.Now().Add(largeRequestTimeout))
 	case <-m.tenant.ctx.Done():

@@ -18,6 +18,8 @@ const (
 	// of entries, or a single larger entry. A leader of release 1c6c6ae sends the next 64 entries
 	// regardless of their size.
 	maxRaftRequestSize = 32 << 20
+	// maxBacklogRequestSize leaves room for the header of the largest sealed snapshot.
+	maxBacklogRequestSize = backlog.MaxSnapshotSize + 4<<10
 	// maxRaftEntries is the maximum number of entries in one request. hashicorp/raft sends at most 64.
 	maxRaftEntries = 1024
 )
@@ -45,6 +47,13 @@ func newRaftStream(conn io.ReadWriter) *raftStream {
 	return &raftStream{limit, in, out, codec.NewDecoder(in, handle), codec.NewEncoder(out, handle)}
 }
 
+// NextIsBacklog waits for the next request, and reports whether it is one of package backlog.
+func (s *raftStream) NextIsBacklog() bool {
+	s.limit.N = maxRaftRequestSize
+	kind, err := s.in.Peek(1) // Next fails too
+	return err == nil && (kind[0] == backlog.KindFetch || kind[0] == backlog.KindSnapshot)
+}
+
 // Next blocks until it has read the next request, and the snapshot data that follows an
 // InstallSnapshotRequest.
 func (s *raftStream) Next() (request any, snapshot []byte, err error) {
@@ -67,8 +76,10 @@ func (s *raftStream) Next() (request any, snapshot []byte, err error) {
 		request = new(raft.RequestPreVoteRequest)
 	case backlog.KindFetch:
 		request = new(backlog.FetchRequest)
+		s.limit.N = maxBacklogRequestSize
 	case backlog.KindSnapshot:
 		request = new(backlog.SnapshotRequest)
+		s.limit.N = maxBacklogRequestSize
 	default:
 		return nil, nil, fmt.Errorf("unknown request type %d", kind)
 	}

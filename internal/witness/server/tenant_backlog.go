@@ -1,15 +1,15 @@
 package server
 
 import (
-	"os"
 	"time"
 
 	"github.com/quorate/quorate/internal/backlog"
 	"github.com/quorate/quorate/internal/witness/raftvoter"
 )
 
-// The requests in this file read and write snapshots without holding tenant.raftSlot, so that they delay
-// no vote and no commit. They have no error replies: the host only needs the resulting status.
+// The requests in this file read and write snapshots without holding tenant.raftSlot or tenant.largeSlot,
+// so that they delay no vote and no commit. They have no error replies: the host only needs the resulting
+// status.
 
 // serveFetch sends a host the backlog that it needs for the witness's vote, if any.
 func (t *tenant) serveFetch(request *backlog.FetchRequest, conn *meteredConn) {
@@ -17,17 +17,20 @@ func (t *tenant) serveFetch(request *backlog.FetchRequest, conn *meteredConn) {
 	var status backlog.Status
 	err := t.withFollower(request, func(f *raftvoter.Follower) error {
 		b = f.BacklogFor(time.Now(), request)
-		status = f.BacklogStatus()
+		status = f.BacklogStatusFor(request)
 		return nil
 	})
+	if err != nil {
+		return
+	}
 	path := t.backlogs.snapshotPath(b.Snapshot)
-	if err != nil || conn.chargeReply(b.Size()+int(statOrZero(path).Size)) != nil {
+	if err := conn.chargeReply(b.Size() + int(statOrZero(path).Size)); err != nil {
 		return
 	}
 	reply := backlog.Reply{Status: status, Entries: b.Entries}
 	if b.Snapshot.Index != 0 {
 		// If the file has just been replaced, the host finds a gap and asks again.
-		if sealed, err := os.ReadFile(path); err == nil {
+		if sealed, ok := readSnapshotFile(path); ok {
 			reply.Snapshot = backlog.Snapshot{Position: b.Snapshot, Sealed: sealed}
 		}
 	}

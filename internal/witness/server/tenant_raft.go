@@ -19,9 +19,12 @@ func (t *tenant) serveRaftConn(conn net.Conn) {
 	defer t.recoverPanic()
 	defer conn.Close()
 	defer context.AfterFunc(t.ctx, func() { conn.Close() })()
-	in := &meteredConn{Conn: conn, tenant: t}
+	in := &meteredConn{Conn: conn, tenant: t, slot: t.largeSlot}
 	defer in.finishRequest()
 	for stream := newRaftStream(in); ; in.finishRequest() {
+		if stream.NextIsBacklog() {
+			in.slot = t.largeBacklogSlot
+		}
 		request, snapshot, err := stream.Next()
 		if err != nil { // the host disconnected or sent an invalid request
 			if in.large {
