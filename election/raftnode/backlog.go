@@ -3,7 +3,9 @@ package raftnode
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/netip"
 	"sync"
@@ -47,12 +49,13 @@ type BacklogState uint8
 
 // The states of the backlog.
 const (
-	// BacklogUnknown means that the node has not asked. A follower with a leader does not ask.
+	// BacklogUnknown means that the witness has not replied, or has not been asked. A follower with a
+	// leader does not ask.
 	BacklogUnknown BacklogState = iota
 	// BacklogComplete means that the witness has every entry that a host needs for its vote.
 	BacklogComplete
-	// BacklogIncomplete means that the witness lacks entries, keeps no backlog or does not reply, or that
-	// this node could not use the backlog.
+	// BacklogIncomplete means that the witness lacks entries or keeps no backlog, or that this node could
+	// not use the backlog.
 	BacklogIncomplete
 )
 
@@ -103,12 +106,14 @@ func (n *Node) backlogWitness() (_ fsm.InstanceID, _ netip.AddrPort, ok bool) {
 	return id, addr, err == nil
 }
 
+var errNoReply = errors.New("the witness does not reply")
+
 // callWitness sends one request of package backlog on a new connection, and returns the reply, which must
-// begin within replyTimeout.
+// begin within replyTimeout. The reply is zero if the witness keeps no backlog.
 func (n *Node) callWitness(ctx context.Context, kind byte, request any, replyTimeout time.Duration) (backlog.Reply, error) {
 	conn, err := n.dialWitness(ctx)
 	if err != nil {
-		return backlog.Reply{}, err
+		return backlog.Reply{}, fmt.Errorf("%w: %w", errNoReply, err)
 	}
 	defer conn.Close()
 	ctx, cancel := context.WithTimeout(ctx, backlogTimeout)
@@ -121,12 +126,18 @@ func (n *Node) callWitness(ctx context.Context, kind byte, request any, replyTim
 		err = out.Flush()
 	}
 	if err != nil {
-		return backlog.Reply{}, fmt.Errorf("send a request to the witness: %w", err)
+		return backlog.Reply{}, fmt.Errorf("%w: %w", errNoReply, err)
 	}
 	in := bufio.NewReader(conn)
 	silence := time.AfterFunc(replyTimeout, cancel)
-	_, _ = in.Peek(1) // the next read fails too
+	_, err = in.Peek(1)
 	silence.Stop()
+	if errors.Is(err, io.EOF) { // a witness of an earlier release
+		return backlog.Reply{}, nil
+	}
+	if err != nil {
+		return backlog.Reply{}, fmt.Errorf("%w: %w", errNoReply, err)
+	}
 	reply, err := backlog.ReadReply(in)
 	if err != nil {
 		return backlog.Reply{}, fmt.Errorf("read the reply of the witness: %w", err)

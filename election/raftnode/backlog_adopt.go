@@ -142,7 +142,7 @@ func (n *Node) checkAdoption(b verifiedBacklog) error {
 	case !backlog.MayAdopt(own, end):
 		return fmt.Errorf("they end at entry %d of term %d, and this node already has entry %d of term %d",
 			end.Index, end.Term, own.Index, own.Term)
-	case b.prev.Index < n.stores.knownCommitted:
+	case b.prev.Index < min(n.stores.knownCommitted, own.Index):
 		return fmt.Errorf("they contradict the committed entry %d", b.prev.Index+1)
 	case b.snapshot == nil && !n.hasEntriesThrough(b.prev.Index, b.prev.Term):
 		return fmt.Errorf("they follow entry %d of term %d, which this node lacks", b.prev.Index, b.prev.Term)

@@ -42,18 +42,23 @@ func (n *Node) catchUp(ctx context.Context, r *raft.Raft) {
 		case <-time.After(syncx.AlignedDelay(backlogPollInterval)):
 		}
 		err := n.tryCatchUp(ctx, r)
-		if err == nil || ctx.Err() != nil {
+		switch {
+		case err == nil || ctx.Err() != nil:
 			pause = 0
 			continue
+		case errors.Is(err, errNoReply): // the status reports an unreachable witness
+			n.setBacklogState(BacklogUnknown)
+			pause = 0
+			continue
+		case !errors.Is(err, errRejected): // a rejection says nothing about the backlog
+			n.setBacklogState(BacklogIncomplete)
 		}
-		n.setBacklogState(BacklogIncomplete)
 		n.cfg.Log.Warn("failed to adopt the log entries that the witness has kept; retrying", "error", err)
 		pause = backlogBackoff.Next(pause)
 	}
 }
 
-// tryCatchUp fetches and adopts the backlog if this node has no leader, and then starts an election. It
-// returns an error only for a backlog that has arrived and is unusable.
+// tryCatchUp fetches and adopts the backlog if this node has no leader, and then starts an election.
 func (n *Node) tryCatchUp(ctx context.Context, r *raft.Raft) error {
 	isCampaign := n.backlog.campaignRefused.Swap(false)
 	_, _, hasWitness := n.backlogWitness()
@@ -68,7 +73,10 @@ func (n *Node) tryCatchUp(ctx context.Context, r *raft.Raft) error {
 	if err != nil {
 		return err
 	}
-	reply := n.fetchBacklog(ctx, r, from, isCampaign)
+	reply, err := n.fetchBacklog(ctx, r, from, isCampaign)
+	if err != nil {
+		return err
+	}
 	adopted, err := n.adoptBacklog(ctx, r, reply)
 	if err != nil {
 		return err
@@ -83,9 +91,8 @@ func (n *Node) tryCatchUp(ctx context.Context, r *raft.Raft) error {
 	return nil
 }
 
-// fetchBacklog asks the witness for the backlog, as a candidate whose log ends at last. The reply is empty if
-// the witness is unreachable, or of an earlier release.
-func (n *Node) fetchBacklog(ctx context.Context, r *raft.Raft, last position, isCampaign bool) backlog.Reply {
+// fetchBacklog asks the witness for the backlog, as a candidate whose log ends at last.
+func (n *Node) fetchBacklog(ctx context.Context, r *raft.Raft, last position, isCampaign bool) (backlog.Reply, error) {
 	request := &backlog.FetchRequest{RequestVoteRequest: raft.RequestVoteRequest{
 		RPCHeader:          n.rpcHeader(n.id, n.addr),
 		Term:               r.CurrentTerm(),
@@ -93,11 +100,7 @@ func (n *Node) fetchBacklog(ctx context.Context, r *raft.Raft, last position, is
 		LastLogIndex:       last.Index,
 		LeadershipTransfer: isCampaign,
 	}}
-	reply, err := n.callWitness(ctx, backlog.KindFetch, request, fetchReplyTimeout)
-	if err != nil {
-		n.cfg.Log.Debug("failed to fetch the backlog", "error", err)
-	}
-	return reply
+	return n.callWitness(ctx, backlog.KindFetch, request, fetchReplyTimeout)
 }
 
 func hasLeader(r *raft.Raft) bool {

@@ -85,10 +85,13 @@ func (n *Node) sendSnapshot(ctx context.Context, r *raft.Raft) error {
 	if r.State() != raft.Leader {
 		return ErrNotLeader
 	}
-	if err := runWithContext(ctx, func() error { return n.prepareSnapshot(r) }); err != nil {
+	var snapshot backlog.Snapshot
+	err := runWithContext(ctx, func() (err error) { // a hung disk must not hold up the shutdown
+		if err = n.prepareSnapshot(r); err == nil {
+			snapshot, err = n.sealNewestSnapshot()
+		}
 		return err
-	}
-	snapshot, err := n.sealNewestSnapshot()
+	})
 	if err != nil {
 		return err
 	}
@@ -99,7 +102,7 @@ func (n *Node) sendSnapshot(ctx context.Context, r *raft.Raft) error {
 	}
 	n.setBacklogState(backlogStateOf(reply.Status))
 	if reply.Status.WantsSnapshot {
-		return errors.New("the witness still wants one; if this persists, check the log of the witness")
+		return errors.New("the witness has not stored the snapshot; if this persists, check the log of the witness")
 	}
 	return nil
 }

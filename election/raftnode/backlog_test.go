@@ -28,7 +28,7 @@ func TestReplayedBacklog(t *testing.T) {
 		lost.Sealed = must.Get(p.hosts[0].sealer())(t).sealEntry(lost, &raft.Log{Type: raft.LogNoop})
 		must.Do(t, p.forkFirstHost(1).stop())
 
-		p.witness.locked(func() { p.witness.cut[p.hosts[1].self.ID.String()] = true })
+		p.witness.setCut(p.hosts[1], true)
 		h := p.start(1)
 		want := must.Get(h.stores.lastPosition())(t)
 		adopted, err := h.adoptBacklog(t.Context(), h.raft.Load(), backlog.Reply{Entries: []backlog.Entry{lost}})
@@ -80,6 +80,23 @@ func TestTamperedBacklog(t *testing.T) {
 	}
 }
 
+// TestSilentWitnessIsNotIncomplete checks that a missing reply is not taken for a missing backlog, which would
+// make the status advise a recovery.
+func TestSilentWitnessIsNotIncomplete(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newWitnessedPair(t)
+		must.Do(t, p.forkFirstHost(0).stop())
+		p.witness.setCut(p.hosts[0], true)
+		h := p.start(0)
+		time.Sleep(time.Minute)
+		if got := h.BacklogState(); got != BacklogUnknown {
+			t.Errorf("BacklogState() beside a silent witness = %d, want BacklogUnknown", got)
+		}
+		p.witness.setCut(h, false)
+		p.awaitCommit(h)
+	})
+}
+
 // commitUnsealed commits an entry that is too large to seal, and waits for the snapshot that replaces it.
 func (p *witnessedPair) commitUnsealed(leader *host) {
 	_ = leader.Propose(p.t.Context(), largeCommand(backlog.MaxEntryData)) // the state machine rejects it
@@ -113,17 +130,21 @@ func TestBacklogWithRetiredKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newWitnessedPair(t)
 		leader := p.forkFirstHost(0)
-		p.witness.locked(func() { p.witness.cut[leader.self.ID.String()] = true }) // so the floor stays
+		p.witness.setCut(leader, true) // so the floor stays
 		time.Sleep(2 * defaultCommitTimeout)
 		p.start(0)
-		p.witness.locked(func() { p.witness.cut[p.hosts[0].self.ID.String()] = true })
-		p.waitOnAll("the hosts have the witness's entries", func(h *host) bool { return h.AppliedIndex() >= p.witness.stored().End().Index })
+		p.witness.setCut(p.hosts[0], true)
+		old := p.witness.stored()
+		p.waitOnAll("the hosts have the witness's entries", func(h *host) bool { return h.AppliedIndex() >= old.End().Index })
 		p.stopAll()
 
 		p.keys = [][]byte{testKey(2)}
 		p.witness.locked(func() { clear(p.witness.cut) })
 		p.awaitCommit(p.start(1))
 		must.Do(t, p.hosts[1].stop())
+		if len(old.Entries) == 0 || !p.witness.stored().Has(old.End()) {
+			t.Fatalf("the witness does not store entry %+v under the old key, want it to for this test", old.End())
+		}
 		p.awaitCommit(p.start(0))
 	})
 }

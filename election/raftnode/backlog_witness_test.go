@@ -38,6 +38,10 @@ func (w *testWitness) locked(f func()) {
 	f()
 }
 
+func (w *testWitness) setCut(h *host, cut bool) {
+	w.locked(func() { w.cut[h.self.ID.String()] = cut })
+}
+
 func (w *testWitness) stored() (b backlog.Backlog) {
 	w.locked(func() { b = w.history[len(w.history)-1] })
 	return b
@@ -118,9 +122,12 @@ func (w *testWitness) dial(context.Context, netip.AddrPort, fsm.InstanceID) (net
 		if codec.NewDecoder(in, new(codec.MsgpackHandle)).Decode(request) != nil {
 			return
 		}
-		if reply, err := w.handle(request, nil); err == nil {
-			_ = reply.(backlog.Reply).Encode(server) // the host may have stopped
+		reply, err := w.handle(request, nil)
+		if err != nil {
+			_, _ = in.ReadByte() // stay silent until the host gives up
+			return
 		}
+		_ = reply.(backlog.Reply).Encode(server) // the host may have stopped
 	}()
 	return client, nil
 }

@@ -47,12 +47,12 @@ func (w *witnessClient) describeBacklog(s *nodestatus.Status) {
 				"cannot get them from the witness: start quorate on the other host; if that host is permanently lost, "+
 				"run `quorate recover` on this one")
 	case leader.Self && witnessVotes && len(lagging) > 0:
-		names := humanize.JoinTruncated(lagging)
 		s.AppendProblems(nodestatus.Problem{
 			Code: nodestatus.CodeBacklogIncomplete,
-			Message: fmt.Sprintf("the witness at %s does not keep the log entries that %s lacks, so %s cannot take "+
-				"over until it has caught up from this host", w.addr(), names, names),
-			Hint: "keep this host running. If this persists, upgrade the witness or free up space on its disk",
+			Message: fmt.Sprintf("the witness at %s does not have the log entries that are missing on %s: a host "+
+				"without them cannot take over", w.addr(), humanize.JoinTruncated(lagging)),
+			Hint: "keep this host running until the others have caught up. If this persists, upgrade the witness, or " +
+				"look in its log for a lack of space",
 		})
 	}
 }

@@ -300,7 +300,7 @@ func TestRotationWaitsForLaggingHost(t *testing.T) {
 		c.commitEntry(leader)
 		for range 2 { // the second attempt begins by dropping all keys but one
 			_, err := leader.proc.member.RotateKey(context.Background())
-			if want := lagging.name() + " has not caught up"; err == nil || !strings.Contains(err.Error(), want) {
+			if want := "missing on " + lagging.name(); err == nil || !strings.Contains(err.Error(), want) {
 				c.fail("RotateKey() while a host lags = %v, want an error with %q", err, want)
 			}
 		}

@@ -9,7 +9,7 @@ import (
 // would never campaign. But if a shared witness follows a leader of a later term, and only one other host
 // votes, then that host is the leader. With the witness's backlog, the deposed leader can replace it.
 
-// An inferredLeader is a leader that this node knows of in that way.
+// An inferredLeader is a leader that this node knows only from the shared witness's term.
 type inferredLeader struct {
 	leader core.LeaderChanged // zero if there is none
 	// The leader has been alive in its term. One that has just started looks lost at first, because it sends
