@@ -57,14 +57,19 @@ func TestIsRetryHopeless(t *testing.T) {
 		term    = 3
 		applied = 7 // on this node
 	)
+	ahead := map[byte]uint64{2: applied + 1}
 	tests := []struct {
 		name              string
 		campaignedAgainst uint64
 		reachable         map[byte]uint64 // the applied index of the other voters, 2 and 3
+		witness, backlog  bool            // voter 2 is a shared witness; its backlog is complete
 		want              bool
 	}{
-		{name: "first campaign", campaignedAgainst: term - 1, reachable: map[byte]uint64{2: applied + 1}},
-		{name: "only voter is ahead", campaignedAgainst: term, reachable: map[byte]uint64{2: applied + 1}, want: true},
+		{name: "first campaign", campaignedAgainst: term - 1, reachable: ahead},
+		{name: "only voter is ahead", campaignedAgainst: term, reachable: ahead, want: true},
+		{name: "witness is ahead", campaignedAgainst: term, reachable: ahead, witness: true, want: true},
+		{name: "witness has the backlog", campaignedAgainst: term, reachable: ahead, witness: true, backlog: true},
+		{name: "backlog, but a host is ahead", campaignedAgainst: term, reachable: ahead, backlog: true, want: true},
 		{name: "only voter is level", campaignedAgainst: term, reachable: map[byte]uint64{2: applied}},
 		{name: "one of two voters is ahead", campaignedAgainst: term, reachable: map[byte]uint64{2: applied + 1, 3: applied}},
 	}
@@ -72,8 +77,9 @@ func TestIsRetryHopeless(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			shared := newFollower(term)
 			shared.State.Index = applied
+			shared.WitnessHasBacklog = tt.backlog
 			for id, index := range tt.reachable {
-				shared.Peers[fsm.InstanceID{id}] = &core.Peer{LatestApplied: index}
+				shared.Peers[fsm.InstanceID{id}] = &core.Peer{LatestApplied: index, NeverLeads: tt.witness && id == 2}
 				shared.Detector.RecordRenewal(shared.Now, fsm.InstanceID{id})
 			}
 			c := New(shared, nil)
