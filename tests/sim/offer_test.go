@@ -256,6 +256,23 @@ func TestOfferToHostThatLacksEntries(t *testing.T) {
 	})
 }
 
+// TestDrainJustAfterCut drains the leading owner before it has noticed the cut, so that only the witness
+// receives the assignment. With a backlog, the other host must get to know it.
+func TestDrainJustAfterCut(t *testing.T) {
+	forEachCutPair(t, []int{0, 1}, func(c cutPair) {
+		leader := c.leader()
+		other := c.hosts[1-leader.i]
+		c.cut()
+		c.requestDrain(leader, true, c.now+time.Second)
+		c.settle()
+		want := []*host{other, other}
+		if !c.env.WitnessBacklog {
+			want[leader.i] = nil
+		}
+		c.wantHolders(want...)
+	})
+}
+
 // TestGroupReturnsDuringCut checks that a host that has lost its group and the leadership during a cut
 // takes both back when the other host cannot serve. That needs the witness's backlog.
 func TestGroupReturnsDuringCut(t *testing.T) {

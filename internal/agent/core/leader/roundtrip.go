@@ -9,8 +9,9 @@ import (
 )
 
 // A shared witness never leads, and relays no entries while it has a leader. An assignment that only the
-// witness receives is therefore worse than none: the new owner cannot learn of it, and the leader, which no
-// longer owns the group, has no reason to give way. Nobody serves the group until the cut ends.
+// witness receives is therefore worse than none: the new owner can learn of it only by becoming the
+// leader, which takes an offer and needs the witness's backlog. Without one, nobody serves the group until
+// the cut ends.
 //
 // The cable that made the leader ineligible may also have connected the hosts, and contact outlasts a
 // cut by a lease. The leader therefore gives up such a group only after a new round trip to the next

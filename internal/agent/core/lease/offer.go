@@ -18,6 +18,9 @@ import (
 // The other host must lead and commit to take a group, and from then on the witness has entries that this
 // host lacks. A group can therefore come back during the cut only if the witness keeps a backlog.
 //
+// The leader also makes an offer if the cut has kept an assignment from the other host. That host then
+// takes over the leadership, and finds the assignment in the backlog.
+//
 // An offer interrupts the groups that are served, and this host does not learn its outcome. Each group
 // therefore causes at most one offer until the hosts have been in contact again.
 
@@ -26,6 +29,8 @@ type offerState struct {
 	dueSince election.Instant // since when there is a reason for an offer; zero if there is none
 	until    election.Instant // the end of the last offer
 	groups   map[string]bool  // the groups that have caused an offer
+	// This host has not led throughout, so the other host may know more than it last reported.
+	wasFollower bool
 }
 
 // isOffering reports whether an offer is in progress.
@@ -38,7 +43,8 @@ func (m *Manager) updateOffer(groups []election.GroupState) {
 		*o = offerState{}
 		return
 	}
-	reasons := m.groupsToOffer(groups)
+	o.wasFollower = o.wasFollower || !m.shared.Leader.Self
+	reasons := append(m.groupsToOffer(groups), m.undeliveredGroups()...)
 	if len(reasons) == 0 || m.isOffering() {
 		o.dueSince = 0
 		return
@@ -84,6 +90,24 @@ func (m *Manager) groupsToOffer(groups []election.GroupState) (names []string) {
 		}
 		if m.shared.AnyOtherNode(func(n fsm.Node) bool { return m.couldTakeOver(n.ID) && m.wouldServeBetter(n.ID, g) }) {
 			names = append(names, g.Group)
+		}
+	}
+	return names
+}
+
+// undeliveredGroups returns the groups that this leader has assigned to a host that lacks the assignment and
+// could take over, if they have caused no offer yet. Such a group stays there only if the leader cannot take
+// it back, for example because the leader is drained.
+func (m *Manager) undeliveredGroups() (names []string) {
+	s := m.shared
+	if m.witness.offer.wasFollower || !s.WitnessHasBacklog {
+		return nil
+	}
+	for _, g := range s.State.Document.Groups {
+		a := s.State.Assignments[g.Name]
+		isUndelivered := a.Owner != s.Self.ID && s.Peer(a.Owner).Applied < a.Epoch
+		if isUndelivered && !m.witness.offer.groups[g.Name] && m.couldTakeOver(a.Owner) {
+			names = append(names, g.Name)
 		}
 	}
 	return names
