@@ -135,7 +135,7 @@ func TestBacklogWithRetiredKey(t *testing.T) {
 		p.start(0)
 		p.witness.setCut(p.hosts[0], true)
 		old := p.witness.stored()
-		p.waitOnAll("the hosts have the witness's entries", func(h *host) bool { return h.AppliedIndex() >= old.End().Index })
+		p.waitOnAll("the backlog is applied", func(h *host) bool { return h.AppliedIndex() >= old.End().Index })
 		p.stopAll()
 
 		p.keys = [][]byte{testKey(2)}
@@ -165,7 +165,8 @@ func TestBacklogIsEmptyWhileHostsKeepUp(t *testing.T) {
 		time.Sleep(time.Minute)
 		p.witness.locked(func() {
 			written := p.witness.history[writes:]
-			if len(written) != 20 || slices.ContainsFunc(written, func(b backlog.Backlog) bool { return len(b.Entries) > 0 }) {
+			hasEntries := func(b backlog.Backlog) bool { return len(b.Entries) > 0 }
+			if len(written) != 20 || slices.ContainsFunc(written, hasEntries) {
 				t.Errorf("for 20 entries, the witness stored the backlogs %+v; want 20 without entries", written)
 			}
 		})

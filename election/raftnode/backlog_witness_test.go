@@ -159,13 +159,18 @@ func newWitnessedPair(t *testing.T) *witnessedPair {
 	})
 	p.adjust = func(_ *host, n *Node) {
 		keys := p.keys
-		n.cfg.Backlog = &BacklogConfig{Keys: func() [][]byte { return keys }, Dial: p.witness.dial, OnChange: func(BacklogState) {}}
+		n.cfg.Backlog = &BacklogConfig{
+			Keys:     func() [][]byte { return keys },
+			Dial:     p.witness.dial,
+			OnChange: func(BacklogState) {},
+		}
 		n.cfg.Dir.witnessCache.Store(WitnessPosition{Instance: nodes[2].ID})
 	}
 	first := p.start(0)
 	p.start(1)
 	must.Do(t, errors.Join(first.Bootstrap(t.Context(), nodes), first.Campaign(t.Context())))
-	p.propose(p.leader(), fsm.Command{Form: &fsm.Form{Cluster: instance(99), Name: "prod", Nodes: nodes, Document: document()}})
+	form := &fsm.Form{Cluster: instance(99), Name: "prod", Nodes: nodes, Document: document()}
+	p.propose(p.leader(), fsm.Command{Form: form})
 	p.waitOnAll("the cluster is formed", func(h *host) bool { return h.State().Formed() })
 	time.Sleep(2 * defaultCommitTimeout) // until the witness knows the floor
 	return p

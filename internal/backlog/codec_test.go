@@ -65,7 +65,8 @@ func TestEnvelopeOf(t *testing.T) {
 	for _, field := range [][]byte{nil, sampleRequest().Leader, a.Leader[:len(a.Leader)-1]} {
 		a.Leader = field
 		if got, ok := EnvelopeOf(a); ok || !cmp.Equal(want, got) {
-			t.Errorf("EnvelopeOf() with the field Leader %q = %+v, %t; want only unsealed entries, and false", field, got, ok)
+			t.Errorf("EnvelopeOf() with the field Leader %q = %+v, %t; want only unsealed entries, and false",
+				field, got, ok)
 		}
 	}
 }
@@ -116,7 +117,8 @@ func FuzzReadReply(f *testing.F) {
 			return
 		}
 		if size := (Backlog{Entries: r.Entries}).Size(); size > MaxSize || len(r.Snapshot.Sealed) > MaxSnapshotSize {
-			t.Fatalf("ReadReply() accepted %d bytes of entries and a snapshot of %d, want an error", size, len(r.Snapshot.Sealed))
+			t.Fatalf("ReadReply() accepted %d bytes of entries and a snapshot of %d, want an error",
+				size, len(r.Snapshot.Sealed))
 		}
 		if again, err := ReadReply(bytes.NewReader(encode(t, r))); err != nil || !cmp.Equal(r, again) {
 			t.Fatalf("ReadReply() of the re-encoded reply = %+v, %v; want %+v", again, err, r)

@@ -541,7 +541,8 @@ func TestLaggingHostBesideSharedWitness(t *testing.T) {
 		f.Step(core.WitnessBacklogChanged{Complete: tt.complete})
 		f.Run(3 * time.Second)
 		if got := summarize(f.status().VIPs[0].Forecast.IfFails); got != tt.want {
-			t.Errorf("at level %d, with a complete backlog: %t, the forecast = %q, want %q", tt.level, tt.complete, got, tt.want)
+			t.Errorf("at level %d, with a complete backlog: %t, the forecast = %q, want %q",
+				tt.level, tt.complete, got, tt.want)
 		}
 	}
 }

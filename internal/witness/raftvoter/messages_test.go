@@ -147,7 +147,8 @@ func TestCommitsOnlyReceivedEntries(t *testing.T) {
 func TestVotes(t *testing.T) {
 	now := time.Unix(0, 0)
 	diskFull := false
-	f := New(Record{Term: 4, Vote: "b", Last: Position{Term: 3, Index: 7}}, backlog.Backlog{}, func(Record, backlog.Backlog) error {
+	saved := Record{Term: 4, Vote: "b", Last: Position{Term: 3, Index: 7}}
+	f := New(saved, backlog.Backlog{}, func(Record, backlog.Backlog) error {
 		if diskFull {
 			return errors.New("no space")
 		}

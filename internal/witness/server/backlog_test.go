@@ -70,7 +70,11 @@ func (l *fakeLeader) call(kind byte, request any) (reply backlog.Reply) {
 
 func (l *fakeLeader) fetch() backlog.Reply {
 	l.t.Helper()
-	return l.call(backlog.KindFetch, &backlog.FetchRequest{RequestVoteRequest: raft.RequestVoteRequest{RPCHeader: l.header()}})
+	return l.call(backlog.KindFetch, l.fetchRequest())
+}
+
+func (l *fakeLeader) fetchRequest() *backlog.FetchRequest {
+	return &backlog.FetchRequest{RequestVoteRequest: raft.RequestVoteRequest{RPCHeader: l.header()}}
 }
 
 func (l *fakeLeader) sendSnapshot(index uint64, size int) backlog.Status {
@@ -255,12 +259,11 @@ func TestStalledFetchDelaysNoCommit(t *testing.T) {
 	l := &fakeLeader{hostileCluster: newHostileCluster(t, w.Token(), 1)}
 	l.append(0, 0, 10)
 	l.sendSnapshot(1, backlog.MaxSnapshotSize)
-	request := &backlog.FetchRequest{RequestVoteRequest: raft.RequestVoteRequest{RPCHeader: l.header()}}
 	for range 2 * maxTenantMemory / backlog.MaxSnapshotSize {
 		conn := must.Get(l.dial(t.Context()))(t)
 		defer conn.Close()
 		must.Get(conn.Write([]byte{backlog.KindFetch}))(t)
-		must.Do(t, codec.NewEncoder(conn, new(codec.MsgpackHandle)).Encode(request))
+		must.Do(t, codec.NewEncoder(conn, new(codec.MsgpackHandle)).Encode(l.fetchRequest()))
 	}
 	eventually.True(t, "the witness sends a reply", 0, func() bool {
 		w.memoryQuota.mu.Lock()

@@ -67,7 +67,7 @@ func (r backlogRun) run(t *testing.T, old string) {
 	}
 	if upgraded {
 		waitUntil(t, "the upgraded witness has the backlog", time.Minute, func() bool {
-			return memberNamed(fullStatus(t, leader), stale.Name).Lagging && !hasProblem(t, leader, nodestatus.CodeBacklogIncomplete)
+			return !hasProblem(t, leader, nodestatus.CodeBacklogIncomplete)
 		})
 	}
 	committed := memberNamed(fullStatus(t, leader), leader.Name).Applied

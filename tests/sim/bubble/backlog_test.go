@@ -276,9 +276,10 @@ func TestStaleHostStartsCutFromLeader(t *testing.T) {
 		stale, last := c.leaveBehind()
 		c.blockPair(stale, last)
 		stale.start()
-		if gap := c.gap(20 * time.Second); gap > 5*time.Millisecond || !stale.proc.member.Raft().State().Formed() {
-			c.fail("after the start the VIP was down for %v, and the host has a cluster state: %t; want no outage and a state",
-				gap, stale.proc.member.Raft().State().Formed())
+		gap := c.gap(20 * time.Second)
+		if formed := stale.proc.member.Raft().State().Formed(); gap > 5*time.Millisecond || !formed {
+			c.fail("after the start the VIP was down for %v, and the host has a state: %t; want no outage and a state",
+				gap, formed)
 		}
 		c.wantIdle(time.Minute)
 		c.release(last)

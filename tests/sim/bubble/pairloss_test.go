@@ -104,9 +104,9 @@ func failOneOfAPair(t *testing.T, diskFull bool) {
 			if c.checker.holder(vips[0]) != left.kernel {
 				waits++
 				if has := left.proc.member.Raft().Stats().LastIndex; !diskFull || !away || has >= last || tolerance > 0 {
-					c.fail("%s did not take over with the witness (was unavailable: %v, has %d of %d entries, reported tolerance: %d); "+
-						"want a takeover unless the witness's disk is full, the host was unavailable and lacks entries, and "+
-						"the tolerance was 0",
+					c.fail("%s did not take over with the witness (was unavailable: %v, has %d of %d entries, "+
+						"reported tolerance: %d); want a takeover unless the witness's disk is full, the host was "+
+						"unavailable and lacks entries, and the tolerance was 0",
 						left.name(), away, has, last, tolerance)
 				}
 			}
