@@ -1,3 +1,5 @@
+//lint:file-ignore SA1019 The envelope uses the deprecated field Leader.
+
 package backlog
 
 import (

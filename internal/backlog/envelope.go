@@ -1,3 +1,5 @@
+//lint:file-ignore SA1019 The envelope uses the field Leader because it is deprecated: no witness reads it.
+
 package backlog
 
 import (
