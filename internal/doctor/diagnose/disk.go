@@ -20,7 +20,8 @@ func isSlowDisk(medianMS float64) bool { return medianMS >= slowDiskMS }
 // report of doctor, the result of checkDisk for the same node replaces the warning.
 func slowDiskFindings(members ...nodestatus.MemberStatus) (out findingList) {
 	for _, m := range members {
-		if m.Alive && isSlowDisk(m.SyncMS) {
+		// Only successful writes are measured, so the time of a failed disk is outdated.
+		if m.Alive && m.UnableCode != nodestatus.CodeDiskFailed && isSlowDisk(m.SyncMS) {
 			out.addAbout(m.Name, finding.Disk, finding.Warning, catalog[finding.Disk].advice,
 				"the disk of %s is slow: fsync takes %s, which delays every failover",
 				m.Name, humanize.PreciseDuration(m.SyncMS))

@@ -63,3 +63,17 @@ func TestSlowDiskOnceInDoctor(t *testing.T) {
 		}
 	}
 }
+
+// A disk is often slow while it fills up, and then has no more writes that could be measured.
+func TestFailedDiskIsNotAlsoSlow(t *testing.T) {
+	for _, viewer := range []string{"n1", "n2"} {
+		s := *healthyProbeResult().Status
+		s.Node = viewer
+		s.Members[1].SyncMS = 120
+		s.Members[1].UnableReason = "no space left on device"
+		s.Members[1].UnableCode = nodestatus.CodeDiskFailed
+		if got := diskFindingsOf(s); len(got) > 0 {
+			t.Errorf("disk findings on %s while the disk of n2 is full = %+v, want none", viewer, got)
+		}
+	}
+}
