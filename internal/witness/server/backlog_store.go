@@ -82,7 +82,7 @@ func (s *backlogStore) save(r raftvoter.Record, b backlog.Backlog) error {
 		if err := putRecord(votes, s.cluster, r); err != nil || b.Equal(s.saved) {
 			return err
 		}
-		return putBacklog(votes.Tx().Bucket(bucketBacklogs), s.cluster, b)
+		return putBacklog(votes.Tx().Bucket(bucketBacklogs), s.cluster, b, s.saved)
 	})
 	if err != nil {
 		return err
@@ -120,23 +120,30 @@ func entryKey(cluster fsm.ClusterID, index uint64) []byte {
 	return binary.BigEndian.AppendUint64(slices.Clone(cluster[:]), index)
 }
 
-// storedEntries returns the keys and the entries of a cluster. A corrupt entry is zero.
-func storedEntries(bucket *bbolt.Bucket, cluster fsm.ClusterID) (keys [][]byte, entries []backlog.Entry) {
+// storedKeys returns the keys of a cluster's entries in ascending order.
+func storedKeys(bucket *bbolt.Bucket, cluster fsm.ClusterID) (keys [][]byte) {
 	c := bucket.Cursor()
-	for k, v := c.Seek(entryKey(cluster, 0)); bytes.HasPrefix(k, cluster[:]); k, v = c.Next() {
-		e, err := backlog.DecodeEntry(withoutChecksum(v))
-		if err != nil || !bytes.Equal(k, entryKey(cluster, e.Index)) {
+	for k, _ := c.Seek(entryKey(cluster, 0)); bytes.HasPrefix(k, cluster[:]); k, _ = c.Next() {
+		keys = append(keys, k)
+	}
+	return keys
+}
+
+// storedEntries returns the entries of a cluster. A corrupt entry is zero.
+func storedEntries(bucket *bbolt.Bucket, cluster fsm.ClusterID) (entries []backlog.Entry) {
+	for _, key := range storedKeys(bucket, cluster) {
+		e, err := backlog.DecodeEntry(withoutChecksum(bucket.Get(key)))
+		if err != nil || !bytes.Equal(key, entryKey(cluster, e.Index)) {
 			e = backlog.Entry{}
 		}
-		keys = append(keys, k)
 		entries = append(entries, e)
 	}
-	return keys, entries
+	return entries
 }
 
 // readBacklog returns the floor of a cluster's backlog, and the entries after the last gap.
 func readBacklog(bucket *bbolt.Bucket, cluster fsm.ClusterID) backlog.Backlog {
-	_, entries := storedEntries(bucket, cluster)
+	entries := storedEntries(bucket, cluster)
 	first := 0
 	for i := 1; i < len(entries); i++ {
 		if entries[i].Prev() != entries[i-1].Position {
@@ -146,13 +153,17 @@ func readBacklog(bucket *bbolt.Bucket, cluster fsm.ClusterID) backlog.Backlog {
 	return backlog.Backlog{Floor: decodeUint64(withoutChecksum(bucket.Get(cluster[:])))}.Append(entries[first:])
 }
 
-// putBacklog stores the floor and the entries of b. It rewrites no entry that is already stored.
-func putBacklog(bucket *bbolt.Bucket, cluster fsm.ClusterID, b backlog.Backlog) error {
+// putBacklog stores the floor and the entries of b. It does not rewrite the entries that b shares with saved,
+// the backlog that was last loaded or stored, and deletes all others without reading them.
+func putBacklog(bucket *bbolt.Bucket, cluster fsm.ClusterID, b, saved backlog.Backlog) error {
 	err := bucket.Put(cluster[:], withChecksum(binary.BigEndian.AppendUint64(nil, b.Floor)))
-	keys, entries := storedEntries(bucket, cluster)
-	for i, e := range entries {
-		if !b.Has(e.Position) {
-			err = errors.Join(err, bucket.Delete(keys[i]))
+	unchanged := map[string]bool{}
+	for _, e := range b.Entries {
+		unchanged[string(entryKey(cluster, e.Index))] = saved.Has(e.Position)
+	}
+	for _, key := range storedKeys(bucket, cluster) {
+		if !unchanged[string(key)] {
+			err = errors.Join(err, bucket.Delete(key))
 		}
 	}
 	for _, e := range b.Entries {
@@ -164,7 +175,8 @@ func putBacklog(bucket *bbolt.Bucket, cluster fsm.ClusterID, b backlog.Backlog) 
 }
 
 func deleteBacklog(bucket *bbolt.Bucket, cluster fsm.ClusterID) error {
-	return errors.Join(putBacklog(bucket, cluster, backlog.Backlog{}), bucket.Delete(cluster[:]))
+	var empty backlog.Backlog
+	return errors.Join(putBacklog(bucket, cluster, empty, empty), bucket.Delete(cluster[:]))
 }
 
 // deleteOrphanedBacklogs deletes the backlogs of clusters that have no record. It creates the bucket if
