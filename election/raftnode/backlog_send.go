@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -17,15 +18,20 @@ import (
 // withEnvelope returns a copy of a request to the witness with the floor, and with a sealed copy of each
 // entry above the floor.
 func (n *Node) withEnvelope(a *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
-	s, err := n.sealer()
-	if err != nil {
+	if n.Cluster().IsZero() {
 		return a // the cluster is being formed, which needs every host
 	}
+	getSealer := sync.OnceValues(n.sealer) // derives keys, which most requests do not need
 	envelope := backlog.Envelope{Floor: n.backlogFloor(a.Term), Entries: backlog.UnsealedEntries(a)}
 	for i, l := range a.Entries {
-		if l.Index > envelope.Floor && len(l.Data) <= backlog.MaxEntryData {
-			envelope.Entries[i].Sealed = s.sealEntry(envelope.Entries[i], l)
+		if l.Index <= envelope.Floor || len(l.Data) > backlog.MaxEntryData {
+			continue
 		}
+		s, err := getSealer()
+		if err != nil {
+			return a
+		}
+		envelope.Entries[i].Sealed = s.sealEntry(envelope.Entries[i], l)
 	}
 	return envelope.AttachTo(a)
 }
