@@ -12,8 +12,8 @@ import (
 // An inferredLeader is a leader that this node knows only from the shared witness's term.
 type inferredLeader struct {
 	leader core.LeaderChanged // zero if there is none
-	// The leader has been alive in its term. One that has just started looks lost at first, because it sends
-	// no renewals before its first commit.
+	// wasAlive is set once the voters have received renewals from the leader. A host that has just started sends
+	// none before its first commit, so until then a lack of renewals does not mean that the leader is lost.
 	wasAlive bool
 }
 
@@ -48,7 +48,8 @@ func inferLeader(s *core.NodeState) (leader core.LeaderChanged) {
 // leaderToWatch returns the leader whose loss makes this node campaign: the inferred one, or else the last
 // one that Raft has reported.
 func (l *inferredLeader) leaderToWatch(s *core.NodeState) core.LeaderChanged {
-	// Two stranded hosts look lost to each other, and would replace each other for ever.
+	// A stranded host withholds its renewals from the witness. Two such hosts would take each other
+	// for lost, and replace each other for ever.
 	if l.wasAlive && !s.Stranded && s.CanCatchUpFromWitness(s.Self.ID) {
 		return l.leader
 	}

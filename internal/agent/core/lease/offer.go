@@ -100,7 +100,7 @@ func (m *Manager) groupsToOffer(groups []election.GroupState) (names []string) {
 // it back, for example because the leader is drained.
 func (m *Manager) undeliveredGroups() (names []string) {
 	s := m.shared
-	if m.witness.offer.wasFollower || !s.WitnessHasBacklog {
+	if m.witness.offer.wasFollower || !s.CanCatchUpFromWitness(s.Self.ID) {
 		return nil
 	}
 	for _, g := range s.State.Document.Groups {
