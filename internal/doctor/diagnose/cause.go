@@ -71,7 +71,7 @@ func findMismatch(s nodestatus.Status) (f Finding, found bool) {
 		text.advice += caveat
 	}
 	nodes := strings.NewReplacer("{node}", differs, "{other}", from)
-	f = newFinding(id, finding.Warning, nodes.Replace(text.message), nodes.Replace(text.advice))
+	f = newFinding(id, quorumFaultSeverity(s), nodes.Replace(text.message), nodes.Replace(text.advice))
 	if peerCluster := clusters[0]; peerCluster != "" {
 		f.Message += fmt.Sprintf(": this node uses %q, and the peer %q", s.Cluster, peerCluster)
 	}
@@ -80,10 +80,7 @@ func findMismatch(s nodestatus.Status) (f Finding, found bool) {
 		f.Message = fmt.Sprintf("%s has a certificate from a different CA than %s", differs, from)
 		f.Advice = "use the same CA in the `tls` settings of all nodes: docs/security.md"
 	}
-	if !s.Quorum {
-		f.Severity = finding.Outage
-	}
-	f.peers = members
+	f.scope.peers = members
 	return f, true
 }
 
@@ -127,14 +124,10 @@ func unformedFinding(s nodestatus.Status) Finding {
 // addressGoneFinding reports that the node address is no longer configured on the host, so the
 // other nodes cannot reach this one.
 func addressGoneFinding(s nodestatus.Status) Finding {
-	f := newFinding(finding.AddressGone, finding.Warning,
+	return newFinding(finding.AddressGone, quorumFaultSeverity(s),
 		"this node's address is no longer configured on the host: "+s.NodeAddressMissing,
 		"add the address back to its interface; if the host's address has changed permanently, update `address` and "+
 			"`peers` as described in docs/nodes.md#change-the-ip-address-of-a-node").about(s.Node)
-	if !s.Quorum {
-		f.Severity = finding.Outage
-	}
-	return f
 }
 
 // noQuorumFinding reports the loss of quorum. It names the unreachable voters and suggests what to
@@ -160,15 +153,14 @@ func noQuorumFinding(s nodestatus.Status) Finding {
 			udpBlocked = append(udpBlocked, m)
 		}
 	}
-	f := newFinding(finding.Quorum, finding.Outage,
+	severity := finding.Outage
+	if slices.ContainsFunc(s.VIPs, func(v nodestatus.VIPStatus) bool { return v.Unconfirmed }) {
+		severity = finding.Unsafe // as for the group that is held without a quorum, which this finding must precede
+	}
+	f := newFinding(finding.Quorum, severity,
 		"no quorum: this node cannot reach a majority of voters, so it cannot hold or move VIPs",
 		"start the unreachable nodes, or fix the network to them; "+
 			"if a majority is permanently lost, see `quorate recover --help`").withCode(CodeNoQuorum)
-	if slices.ContainsFunc(s.VIPs, func(v nodestatus.VIPStatus) bool { return v.Unconfirmed }) {
-		// A group that is held without a quorum has an Unsafe finding. Give the loss of quorum the
-		// same severity, so that the cause sorts before its symptoms.
-		f.Severity = finding.Unsafe
-	}
 	if unreachable == nil {
 		return f
 	}
@@ -183,7 +175,7 @@ func noQuorumFinding(s nodestatus.Status) Finding {
 	case udpBlocked != nil:
 		f.Message += "; " + udpBlockedMessage(s, udpBlocked...)
 		f.Advice = udpBlockedAdvice(s, udpBlocked...)
-		f.peers = membersWithLink(s, nodestatus.LinkOK)
+		f.scope.peers = membersWithLink(s, nodestatus.LinkOK)
 	case stopped != nil:
 		f.Advice = "start quorate on " + strings.Join(stopped, " and ") + "; if it is running, " +
 			firewallAdvice(addresses...)
@@ -206,7 +198,7 @@ func asCutOff(s nodestatus.Status, f Finding, addresses []string) Finding {
 	}
 	f.Advice = "this node cannot reach any other host: check " + suspects + ", and " + firewallAdvice(addresses...) +
 		"; if the other hosts are off, start them"
-	f.peers = membersWithLink(s, nodestatus.LinkNoReply)
+	f.scope.peers = membersWithLink(s, nodestatus.LinkNoReply)
 	return f
 }
 
@@ -249,10 +241,7 @@ func unreachableFinding(s nodestatus.Status, m nodestatus.MemberStatus) Finding 
 	}
 	advice := fmt.Sprintf("check its host and %s on it, and %s; if it is permanently lost: %s",
 		service.Status(), firewallAdvice(m.Address), lostAdvice)
-	f := newFinding(finding.NodeSilent, finding.Warning, "node "+name+" is unreachable", advice).about(m.Name)
-	if m.Voter {
-		f.Severity = voterLossSeverity(s)
-	}
+	f := newFinding(finding.NodeSilent, memberLossSeverity(s, m), "node "+name+" is unreachable", advice).about(m.Name)
 	switch link := linkStateTo(s, m.Address); {
 	case m.ReplacedBy != "":
 		f.Message = "node " + name + " came back with a new data_dir, but the cluster expects the old one"
@@ -263,7 +252,7 @@ func unreachableFinding(s nodestatus.Status, m nodestatus.MemberStatus) Finding 
 		f.Advice = udpBlockedAdvice(s, m)
 	case !m.Voter && (m.Version != "" || m.Starting) && !mayLeave(m):
 		// The node is new or visible through gossip, but does not take part in leases yet.
-		f = newFinding(finding.Joining, finding.Warning, "node "+name+" is joining",
+		f = newFinding(finding.Joining, f.Severity, "node "+name+" is joining",
 			"wait until `quorate members` shows READY yes").about(m.Name)
 	case m.Indirect:
 		f.Subject = nodestatus.Subject{Node: s.Node, To: m.Name}

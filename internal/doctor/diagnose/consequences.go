@@ -11,15 +11,89 @@ import (
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
-// A link states that one finding explains another.
+// A link states that one finding can explain another.
 type link struct{ cause, effect *Finding }
 
-// linkCauses sets CausedBy and Consequences in the findings, and returns the links between them. shown maps
-// a severity to the one that the reader sees. A finding never explains a more severe one, so the root causes
-// always justify the verdict. A cause takes over the remedy of its effects.
-func linkCauses(all []Finding, shown func(finding.Severity) finding.Severity) []link {
-	links := findLinks(all, shown)
-	links = append(links, linkRepetitions(all, links)...)
+// findLinks returns the links between the findings, each before the links that start at its effect. It
+// changes no finding, and does not compare severities.
+func findLinks(all []Finding) (links []link) {
+	byCode := map[nodestatus.Code][]*Finding{}
+	for i := range all {
+		if f := &all[i]; f.Severity > finding.OK {
+			byCode[f.Code] = append(byCode[f.Code], f)
+		}
+	}
+	withCodes := func(wanted codes) (found []*Finding) {
+		for _, code := range wanted {
+			found = append(found, byCode[code]...)
+		}
+		return found
+	}
+	for _, e := range explanations {
+		candidates := withCodes(e.causes)
+		for _, effect := range withCodes(e.effects) {
+			for _, cause := range e.causesOf(effect, candidates) {
+				links = append(links, link{cause, effect})
+			}
+		}
+	}
+	return append(links, findRepetitions(all, links)...)
+}
+
+// causesOf returns the candidates that explain the effect. Of those that differ only in their group, it returns
+// the first.
+func (e explanation) causesOf(effect *Finding, candidates []*Finding) (causes []*Finding) {
+	for _, c := range candidates {
+		isAlike := func(o *Finding) bool { return byCondition(*o) == byCondition(*c) }
+		if e.related(c, effect) && !slices.ContainsFunc(causes, isAlike) {
+			causes = append(causes, c)
+		}
+	}
+	return causes
+}
+
+// findRepetitions returns links from the finding about a host's fault for one group to the same finding for
+// the other groups. It skips the findings that the known links explain.
+func findRepetitions(all []Finding, known []link) []link {
+	return linkToFirst(all, known, func(f *Finding) (mergeKey, bool) {
+		k := byCondition(*f)
+		k.severity = k.severity.Verdict()
+		k.message = strings.TrimPrefix(f.Message, f.Group)
+		return k, f.Group != "" && f.isHostFault()
+	})
+}
+
+// linkToFirst links each finding to the first one with the same key. It skips the findings that have no key,
+// and those that the known links explain.
+func linkToFirst(all []Finding, known []link, keyOf func(*Finding) (mergeKey, bool)) (links []link) {
+	explained := map[*Finding]bool{}
+	for _, l := range known {
+		explained[l.effect] = true
+	}
+	first := map[mergeKey]*Finding{}
+	for i := range all {
+		f := &all[i]
+		switch k, ok := keyOf(f); {
+		case !ok || explained[f]:
+		case first[k] == nil:
+			first[k] = f
+		default:
+			links = append(links, link{first[k], f})
+		}
+	}
+	return links
+}
+
+// severeEnough returns the links whose cause looks at least as severe as its effect, so that the root causes
+// always justify the verdict. shown maps a severity to the one that the reader sees.
+func severeEnough(links []link, shown func(finding.Severity) finding.Severity) []link {
+	return slices.DeleteFunc(slices.Clone(links), func(l link) bool {
+		return shown(l.cause.Severity) < shown(l.effect.Severity)
+	})
+}
+
+// attachEffects sets CausedBy and Consequences in the findings. A cause takes over the remedy of its effects.
+func attachEffects(all []Finding, links []link) {
 	for _, l := range links {
 		if len(l.effect.CausedBy) == 0 {
 			l.effect.Advice = l.cause.Advice // its own advice assumes that the cause is unknown
@@ -37,81 +111,6 @@ func linkCauses(all []Finding, shown func(finding.Severity) finding.Severity) []
 		}
 	}
 	listConsequences(links)
-	return links
-}
-
-// findLinks applies the explanations, and returns the links in their order. It starts with the last ones,
-// so that a severity passes from an effect to its root cause.
-func findLinks(all []Finding, shown func(finding.Severity) finding.Severity) (links []link) {
-	byCode := map[nodestatus.Code][]*Finding{}
-	for i := range all {
-		if f := &all[i]; f.Severity > finding.OK {
-			byCode[f.Code] = append(byCode[f.Code], f)
-		}
-	}
-	withCodes := func(wanted codes) (found []*Finding) {
-		for _, code := range wanted {
-			found = append(found, byCode[code]...)
-		}
-		return found
-	}
-	for _, e := range slices.Backward(explanations) {
-		causes := withCodes(e.causes)
-		for _, effect := range slices.Backward(withCodes(e.effects)) {
-			for _, cause := range slices.Backward(e.causesOf(effect, causes, shown)) {
-				links = append(links, link{cause, effect})
-			}
-		}
-	}
-	slices.Reverse(links)
-	return links
-}
-
-// causesOf returns the candidates that explain the effect. Of those that differ only in their group, it returns
-// the first. It raises the fault of a host to Broken if the effect is.
-func (e explanation) causesOf(
-	effect *Finding, candidates []*Finding, shown func(finding.Severity) finding.Severity,
-) (causes []*Finding) {
-	for _, c := range candidates {
-		isAlike := func(o *Finding) bool { return o.Code == c.Code && o.Subject == c.Subject }
-		if slices.ContainsFunc(causes, isAlike) || !e.related(c, effect) {
-			continue
-		}
-		if c.Severity == finding.Warning && effect.Severity == finding.Broken && c.isHostFault() {
-			c.Severity = finding.Broken
-		}
-		if shown(c.Severity) >= shown(effect.Severity) {
-			causes = append(causes, c)
-		}
-	}
-	return causes
-}
-
-// linkRepetitions returns links from the finding about a host's fault for one group to the same finding for
-// the other groups. It skips the findings that the known links explain.
-func linkRepetitions(all []Finding, known []link) (links []link) {
-	explained := map[*Finding]bool{}
-	for _, l := range known {
-		explained[l.effect] = true
-	}
-	first := map[mergeKey]*Finding{}
-	for i := range all {
-		f := &all[i]
-		if f.Group == "" || !f.isHostFault() || explained[f] {
-			continue
-		}
-		k := byCondition(*f)
-		k.severity = k.severity.Verdict()
-		k.message = strings.TrimPrefix(f.Message, f.Group)
-		if cause := first[k]; cause != nil {
-			cause.Severity = max(cause.Severity, f.Severity)
-			f.summary = f.Group + " is affected in the same way"
-			links = append(links, link{cause, f})
-		} else {
-			first[k] = f
-		}
-	}
-	return links
 }
 
 // maxConsequences limits the lines below one finding.
@@ -135,7 +134,7 @@ func listConsequences(links []link) {
 		for causeOf[root] != nil {
 			root = causeOf[root]
 		}
-		line := effect.asConsequence()
+		line := effect.asConsequenceOf(causeOf[effect])
 		switch n := len(root.Consequences); {
 		case line == "", slices.Contains(root.Consequences, line), n > maxConsequences:
 		case n == maxConsequences:
@@ -164,10 +163,13 @@ var symptomCodes = slices.Concat(
 	codes{nodestatus.CodeWitnessNotRegistered, nodestatus.CodeNotOperational},
 )
 
-// asConsequence returns the line that stands for f below its cause, or "" if f needs none.
-func (f *Finding) asConsequence() string {
-	if slices.Contains(symptomCodes, f.Code) && f.Severity < finding.Outage {
+// asConsequenceOf returns the line that stands for f below its cause, or "" if f needs none.
+func (f *Finding) asConsequenceOf(cause *Finding) string {
+	switch {
+	case slices.Contains(symptomCodes, f.Code) && f.Severity < finding.Outage:
 		return ""
+	case f.Code == cause.Code: // see findRepetitions
+		return f.Group + " is affected in the same way"
 	}
 	return cmp.Or(f.summary, f.Message)
 }

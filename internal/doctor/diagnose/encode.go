@@ -93,11 +93,11 @@ func encodeReported(f Finding) nodestatus.ReportedFinding {
 		Message:       f.Message,
 		Advice:        f.Advice,
 		GroupCount:    len(f.Groups),
-		Addresses:     f.blocked[:min(len(f.blocked), maxReportedNames)],
-		MoreAddresses: len(f.blocked) > maxReportedNames,
+		Addresses:     f.scope.blocked[:min(len(f.scope.blocked), maxReportedNames)],
+		MoreAddresses: len(f.scope.blocked) > maxReportedNames,
 	}
-	r.Unstartable = f.lostGroups[:min(len(f.lostGroups), maxReportedNames)]
-	r.MoreUnstartable = len(f.lostGroups) > maxReportedNames
+	r.Unstartable = f.scope.lostGroups[:min(len(f.scope.lostGroups), maxReportedNames)]
+	r.MoreUnstartable = len(f.scope.lostGroups) > maxReportedNames
 	if len(f.Groups) > 0 {
 		r.Group = f.Groups[0]
 	}
@@ -113,7 +113,7 @@ func decodeReported(node string, r nodestatus.ReportedFinding) (Finding, bool) {
 	}
 	f := newFinding(r.ID, severity, r.Message+" (reported by "+node+")", r.Advice).withCode(r.Code)
 	f.Subject = r.Subject
-	f.lostGroups = r.Unstartable
+	f.scope.lostGroups = r.Unstartable
 	switch {
 	case r.Group == "":
 		f.Node = cmp.Or(f.Node, node)

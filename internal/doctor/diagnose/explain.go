@@ -113,7 +113,7 @@ var explanations = []explanation{
 	{codes{codeSuccessorMissing}, codes{codeVotersMissing}, anySubject},
 
 	// A fault of a standby leaves a group without one.
-	{codesOf(finding.NodeSilent, finding.NodeUnable), codesOf(finding.Standby), isStandby},
+	{codesOf(finding.NodeSilent, finding.NodeUnable), codesOf(finding.Standby), isAmongPeers},
 	{standbyFaultCodes, codesOf(finding.Standby), isStandbyOfGroup},
 }
 

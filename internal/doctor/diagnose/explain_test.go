@@ -193,7 +193,9 @@ func TestProbeCauses(t *testing.T) {
 		{on("n2", "node-silent", finding.Broken), noStandby(n2, drained), false},
 	} {
 		all := []Finding{tc.cause, tc.effect}
-		linkCauses(all, finding.Severity.ForDoctor)
+		links := findLinks(all)
+		adjustSeverities(all, raiseHostFaults(links))
+		attachEffects(all, severeEnough(links, finding.Severity.ForDoctor))
 		if got := len(all[1].CausedBy) > 0; got != tc.want {
 			t.Errorf("%s %v (severity %d) explains %s %v (severity %d): %t, want %t", tc.cause.Code, tc.cause.Subject,
 				tc.cause.Severity, tc.effect.Code, tc.effect.Subject, tc.effect.Severity, got, tc.want)
@@ -266,9 +268,11 @@ func TestDoctorDefersToForecast(t *testing.T) {
 		st := nodestatus.Status{VIPs: []nodestatus.VIPStatus{{Owner: "n1", Open: true, Forecast: forecast}}}
 		f := newFinding(tc.id, finding.Broken, "", "").about(tc.node)
 		f.isForecastInput = tc.isInput
-		e := evaluator{findings: []Finding{f}}
-		uncertain := e.deferToForecast(st, nil)
-		if got := e.findings[0].Severity; got != tc.want || uncertain != tc.uncertain {
+		all := []Finding{f}
+		o := outlookOf(st, nil)
+		adjustSeverities(all, o.lowerHarmless)
+		uncertain := o.isUncertain(all)
+		if got := all[0].Severity; got != tc.want || uncertain != tc.uncertain {
 			t.Errorf("%s: the severity is %s and uncertain is %t, want %s and %t", tc.name, got, uncertain, tc.want, tc.uncertain)
 		}
 	}

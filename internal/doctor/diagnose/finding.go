@@ -16,7 +16,8 @@ import (
 type Finding struct {
 	ID finding.ID
 	// Code is the exact condition, for an ID that covers several. Otherwise it equals ID.
-	Code     nodestatus.Code
+	Code nodestatus.Code
+	// Severity is chosen when the finding is made. Only adjustSeverities changes it.
 	Severity finding.Severity
 	nodestatus.Subject
 	Group string // empty unless exactly one group is affected
@@ -30,18 +31,7 @@ type Finding struct {
 	Advice       string
 	Page         string // the relevant page of the manual
 
-	// peers names the nodes of a finding that is about several.
-	peers []string
-	// paths lists the failed paths of a finding whose subject is not a single path.
-	paths []nodePair
-	// culprit is the node that is at fault, if that is not the subject.
-	culprit string
-	// lostGroups lists the groups that the node cannot take over, for a finding without Groups.
-	lostGroups []string
-	// failing is the kind of failure behind the findings "check" and "unfit".
-	failing nodestatus.Code
-	// downInterface is the interface that makes the node ineligible, if that is known.
-	downInterface string
+	scope scope
 	// summary replaces Message below the finding's cause; it may be empty.
 	summary string
 	// isForecastInput marks a finding of the doctor whose condition the forecast has taken into account.
@@ -52,9 +42,7 @@ type Finding struct {
 	// inferred marks a finding about another node's groups that lacks the details which only the owner
 	// has. The owner's own report replaces it.
 	inferred bool
-	// blocked lists the VIPs that a host setting makes unreachable.
-	blocked []string
-	// remedy says how to end an outage at once. linkCauses puts it before the advice.
+	// remedy says how to end an outage at once. attachEffects puts it before the advice.
 	remedy string
 }
 

@@ -43,10 +43,10 @@ func noStandbyFinding(s nodestatus.Status, v *nodestatus.VIPStatus) Finding {
 		switch {
 		case m.Name == v.Owner || isWitness(m):
 		case m.Drained:
-			f.peers = nil // no other finding tells the operator to undrain the node
+			f.scope.peers = nil // no other finding tells the operator to undrain the node
 			return f
 		default:
-			f.peers = append(f.peers, m.Name)
+			f.scope.peers = append(f.scope.peers, m.Name)
 		}
 	}
 	return f
@@ -157,7 +157,7 @@ func (e *evaluator) checkStandbys(st nodestatus.Status) {
 		}
 	}
 	if len(unhealthy) > 0 {
-		e.findings = append(e.findings, e.adjustForMigration(st, unhealthySuccessorFinding(st, unhealthy, reason)))
+		e.findings = append(e.findings, e.rewordInMigration(unhealthySuccessorFinding(st, unhealthy, reason)))
 	}
 	if len(ready) > 0 {
 		e.addClusterFinding(finding.OK, finding.Standby, "a standby can take over %s", humanize.JoinTruncated(ready))
@@ -172,15 +172,16 @@ func (e *evaluator) checkStandbys(st nodestatus.Status) {
 // reason. The forecast shows that at once, but the status waits for five seconds, because a standby often
 // looks unhealthy just after a node has started. While the status is OK, the finding is only a warning.
 func unhealthySuccessorFinding(st nodestatus.Status, groups []string, reason string) Finding {
-	f := newFinding(finding.Standby, finding.Broken,
-		"no healthy node can take over "+humanize.JoinTruncated(groups)+": "+reason,
-		"run `quorate explain "+groups[0]+"`, and `quorate status` on the standby nodes")
-	f.Groups = groups
-	f.peers = findGroup(st, groups[0]).Forecast.IfFails.Successors
+	severity := finding.Broken
+	advice := "run `quorate explain " + groups[0] + "`, and `quorate status` on the standby nodes"
 	if len(Findings(st)) == 0 {
-		f.Severity = finding.Warning
-		f.Advice = "check again in five seconds; this is normal just after a start or a configuration change"
+		severity = finding.Warning
+		advice = "check again in five seconds; this is normal just after a start or a configuration change"
 	}
+	message := "no healthy node can take over " + humanize.JoinTruncated(groups) + ": " + reason
+	f := newFinding(finding.Standby, severity, message, advice)
+	f.Groups = groups
+	f.scope.peers = findGroup(st, groups[0]).Forecast.IfFails.Successors
 	return f
 }
 

@@ -39,23 +39,12 @@ func groupFindings(s nodestatus.Status, v nodestatus.VIPStatus) []Finding {
 	if v.Problem != "" && v.ProblemCode == "" {
 		v.ProblemCode = releasedProblemCode(&v)
 	}
-	problem := newFinding(finding.Group, finding.Warning, v.Problem, explainAdvice(&v)).
-		withCode(v.ProblemCode).about(s.Node)
+	problem := groupProblemFinding(s, &v)
 	covered := v.ProblemCode == nodestatus.CodeFailing || v.ProblemCode == nodestatus.CodeAddressClaimed
 	var out findingList
 	switch {
-	case s.Election == nodestatus.ElectionVRRP:
-		// With plain VRRP, this node cannot know which other hosts serve the group.
-		problem.Advice = "quorate vrrp"
-		if v.State == nodestatus.GroupFault {
-			problem.Severity = finding.Outage
-		}
-	case v.Unconfirmed:
-		advice := "restore the network to the other nodes; this is the behaviour that on_quorum_loss: hold configures"
-		problem = newFinding(finding.WithoutProof, finding.Unsafe, v.Problem, advice).about(s.Node).formerly(finding.Group)
-	case IsOutranked(v):
-		// A VRRP router outside the cluster takes precedence, so no node serves the group.
-		problem = newFinding(finding.Outranked, finding.Warning, v.Problem, "quorate vrrp").formerly(finding.Group)
+	case s.Election == nodestatus.ElectionVRRP: // this node cannot know which other hosts serve the group
+	case v.Unconfirmed, IsOutranked(v): // the problem says who serves the group
 	case v.Conflict != nil:
 		out = append(out, addressTakenFinding(s, &v))
 		covered = true
@@ -78,11 +67,30 @@ func groupFindings(s nodestatus.Status, v nodestatus.VIPStatus) []Finding {
 	return append(out, loweredStandbyFindings(s, &v)...)
 }
 
+// groupProblemFinding returns the finding for v.Problem.
+func groupProblemFinding(s nodestatus.Status, v *nodestatus.VIPStatus) Finding {
+	severity := finding.Warning
+	advice := explainAdvice(v)
+	switch {
+	case s.Election == nodestatus.ElectionVRRP:
+		advice = "quorate vrrp"
+		if v.State == nodestatus.GroupFault {
+			severity = finding.Outage
+		}
+	case v.Unconfirmed:
+		advice = "restore the network to the other nodes; this is the behaviour that on_quorum_loss: hold configures"
+		return newFinding(finding.WithoutProof, finding.Unsafe, v.Problem, advice).about(s.Node).formerly(finding.Group)
+	case IsOutranked(*v):
+		return newFinding(finding.Outranked, finding.Warning, v.Problem, "quorate vrrp").formerly(finding.Group)
+	}
+	return newFinding(finding.Group, severity, v.Problem, advice).withCode(v.ProblemCode).about(s.Node)
+}
+
 // withRepair names the node and the repair in the finding for a group's problem, if that is a fault of the node.
 func withRepair(problem Finding, v *nodestatus.VIPStatus) Finding {
 	if isFaultCode(problem.Code) {
-		problem.failing = problem.Code
-		problem.downInterface = v.DownInterface
+		problem.scope.failing = problem.Code
+		problem.scope.downInterface = v.DownInterface
 		problem.Message = problem.Node + " is ineligible: " + problem.Message
 		problem.Advice = cmp.Or(repairAdvice(problem.Code, problem.Node, v.Announce != ""), problem.Advice)
 		problem.summary = problem.Node + " cannot hold " + v.Name
@@ -94,24 +102,23 @@ func withRepair(problem Finding, v *nodestatus.VIPStatus) Finding {
 func addressTakenFinding(s nodestatus.Status, v *nodestatus.VIPStatus) Finding {
 	c := v.Conflict
 	message := fmt.Sprintf("another host (%s) is using %s, so %s does not hold the VIP", c.MAC, c.Address, s.Node)
-	f := newFinding(finding.DuplicateAddress, finding.Warning, message, removeAddressAdvice(c.Address, c.MAC))
-	if !v.Open {
-		f.Severity = finding.Outage
+	severity := finding.Outage
+	if v.Open {
+		severity = finding.Warning
 	}
+	f := newFinding(finding.DuplicateAddress, severity, message, removeAddressAdvice(c.Address, c.MAC))
 	return f.formerly(finding.Group)
 }
 
 // unknownStateFinding reports that this node cannot tell whether a group is served. Without a quorum
 // that counts as an outage, because the other nodes may just as well be down.
 func unknownStateFinding(s nodestatus.Status) Finding {
-	severity := finding.Warning
 	reason := "the owner's reports do not arrive there"
 	if !s.Quorum {
-		severity = finding.Outage
 		reason = "the node has no quorum"
 	}
 	message := s.Node + " cannot tell whether the VIP is up: " + reason
-	f := newFinding(finding.Group, severity, message, "run `quorate status` on the other nodes")
+	f := newFinding(finding.Group, quorumFaultSeverity(s), message, "run `quorate status` on the other nodes")
 	f.summary = s.Node + " cannot tell whether another node holds the VIPs"
 	return f.withCode(codeVIPUnknown).about(s.Node)
 }
@@ -183,7 +190,7 @@ func healthCheckFindings(
 	if v.Failing && !isStarting(s) && !(isOwner && v.OwnerFailing) {
 		message := fmt.Sprintf("failing on %s: %s", s.Node, strings.Join(v.FailingReasons, "; "))
 		f := newFinding(finding.Check, severity, message, cmp.Or(repairAdvice(v.FailingCode, s.Node, v.Announce != ""), advice))
-		f.failing = v.FailingCode
+		f.scope.failing = v.FailingCode
 		out = append(out, f.about(s.Node).formerly(finding.Group))
 	}
 	if len(v.FailingWeighted) > 0 && isOwner {

@@ -23,9 +23,9 @@ func hostFindings(s nodestatus.Status) (out findingList) {
 		case m.Name == s.Node && m.Alive:
 		case !m.Alive && !canObserve(s, m):
 		case !m.Alive && !isStarting(s):
-			out = append(out, escalateIfOutage(s, m, unreachableFinding(s, m)))
+			out = append(out, withDownGroups(s, m, unreachableFinding(s, m)))
 		case m.Alive && m.UnableReason != "":
-			out = append(out, escalateIfOutage(s, m, unableFinding(s, m)))
+			out = append(out, withDownGroups(s, m, unableFinding(s, m)))
 		case m.Alive && m.Voter && !m.Ready && !m.VotePending:
 			out.addAbout(m.Name, finding.NotReady, finding.Warning, dontStopAdvice,
 				"node %s does not confirm leases yet", m.Name)
@@ -47,16 +47,13 @@ func canObserve(s nodestatus.Status, m nodestatus.MemberStatus) bool {
 
 // unableFinding reports a reachable member that cannot vote.
 func unableFinding(s nodestatus.Status, m nodestatus.MemberStatus) Finding {
-	f := newFinding(finding.NodeUnable, finding.Warning,
+	f := newFinding(finding.NodeUnable, memberLossSeverity(s, m),
 		"node "+m.Name+" is reachable but not operational: "+m.UnableReason,
 		"run `quorate status` on "+m.Name+" for details, and do not stop another node until this is resolved")
-	if m.Voter {
-		f.Severity = voterLossSeverity(s)
-	}
 	details, hasDetails := findDetails(m, f.Code)
 	switch {
 	case m.UnableCode == nodestatus.CodeNoMajority:
-		f.culprit = m.Name
+		f.scope.culprit = m.Name
 		if slices.Contains(m.CutVoters, s.Node) {
 			f.Message, f.Advice = blockedPortTexts(s, m)
 		}
@@ -77,26 +74,29 @@ func unfitFinding(s nodestatus.Status, m nodestatus.MemberStatus, reason string)
 	advice := repairAdvice(failing, m.Name, findGroup(s, groups[0]).Announce != "")
 	f := newFinding(finding.Unfit, finding.Warning, message+humanize.Parenthesize(details.Message),
 		cmp.Or(advice, "run `quorate status` on "+m.Name+" for details"))
-	f.failing = failing
-	f.downInterface = details.Interface
-	f.lostGroups = groups
+	f.scope.failing = failing
+	f.scope.downInterface = details.Interface
+	f.scope.lostGroups = groups
 	if eligibility.Named(reason).Effect == eligibility.Excluded {
 		f.summary = m.Name + " cannot hold " + list
 	}
 	return f.withCode(unfitCode(reason)).about(m.Name)
 }
 
-// escalateIfOutage raises a finding about m to at least Outage if m owns groups that are down. The
-// finding then names those groups, because it takes the place of their findings in the text.
-func escalateIfOutage(s nodestatus.Status, m nodestatus.MemberStatus, f Finding) Finding {
-	var down []string
+// downGroupsOf returns the names of the groups that m owns and that are down.
+func downGroupsOf(s nodestatus.Status, m nodestatus.MemberStatus) (names []string) {
 	for i := range s.VIPs {
 		if v := &s.VIPs[i]; v.Owner == m.Name && s.IsDown(v) {
-			down = append(down, v.Name)
+			names = append(names, v.Name)
 		}
 	}
-	if len(down) > 0 {
-		f.Severity = max(f.Severity, finding.Outage)
+	return names
+}
+
+// withDownGroups names the groups of m that are down in a finding about m, which takes the place of their
+// findings in the text.
+func withDownGroups(s nodestatus.Status, m nodestatus.MemberStatus, f Finding) Finding {
+	if down := downGroupsOf(s, m); len(down) > 0 {
 		f.Message += "; the VIPs of " + humanize.JoinTruncated(down) + " are down"
 	}
 	return f

@@ -22,6 +22,6 @@ func addressesChangedFinding(s nodestatus.Status) Finding {
 		"no quorum: nodes have new addresses, and the cluster still expects "+humanize.Join(moves),
 		"if the hosts have moved, resume the cluster with `quorate recover` as described in docs/"+movedClusterTopic+
 			"; if they are copies of hosts that still run, stop quorate on the copies")
-	f.peers = slicesx.Map(s.MovedVoters, func(v nodestatus.MovedVoter) string { return v.Name })
+	f.scope.peers = slicesx.Map(s.MovedVoters, func(v nodestatus.MovedVoter) string { return v.Name })
 	return f
 }

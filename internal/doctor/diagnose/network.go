@@ -52,7 +52,7 @@ func nodeInterfaceFindings(s nodestatus.Status) []Finding {
 		return nil
 	}
 	where := link.Name + " on " + s.Node
-	f := newFinding(finding.Device, finding.Warning, "interface "+where+" has no carrier",
+	f := newFinding(finding.Device, quorumFaultSeverity(s), "interface "+where+" has no carrier",
 		"check the cable and the switch port of "+link.Name).withCode(codeNodeInterfaceDown)
 	if !link.Up {
 		f.Message = "interface " + where + " is down"
@@ -60,21 +60,12 @@ func nodeInterfaceFindings(s nodestatus.Status) []Finding {
 	}
 	f.Subject = nodestatus.Subject{Node: s.Node, Interface: link.Name}
 	if !s.Quorum {
-		f.Severity = finding.Outage
 		// A peer with a second address would still be reachable, so its absence is another fault.
-		f.peers = slices.DeleteFunc(unreachableMembers(s), func(name string) bool {
+		f.scope.peers = slices.DeleteFunc(unreachableMembers(s), func(name string) bool {
 			return len(findMember(s, name).Paths) > 0
 		})
 	}
 	return []Finding{f}
-}
-
-// voterLossSeverity returns the severity of a fault that costs the cluster a vote or a path between voters.
-func voterLossSeverity(s nodestatus.Status) finding.Severity {
-	if FaultTolerance(s.AllVoters()) < 1 {
-		return finding.Broken
-	}
-	return finding.Warning
 }
 
 // tcpFindings reports the working voters that cannot connect to each other.
@@ -86,10 +77,10 @@ func tcpFindings(s nodestatus.Status) []Finding {
 	list := humanize.JoinTruncated(slicesx.Map(paths, func(p nodePair) string { return p.from + " → " + p.to }))
 	f := newFinding(finding.TCP, voterLossSeverity(s), "voters cannot connect over TCP: "+list,
 		"allow TCP on the node port between all nodes in both directions, including new connections "+firewallTools)
-	f.paths = paths
+	f.scope.paths = paths
 	isCut := func(p nodePair) bool { return AreCut(findMember(s, p.from), findMember(s, p.to)) }
 	if m := findMember(s, commonNode(paths)); m.Name != "" && !slices.ContainsFunc(paths, isCut) {
-		f.culprit = m.Name
+		f.scope.culprit = m.Name
 		f.Message = fmt.Sprintf("TCP with %s is blocked, although UDP passes: connections fail for %s",
 			memberLabel(m, m.Address), list)
 		f.Advice = openPortAdvice("TCP", m)
@@ -137,7 +128,7 @@ func cutVoterFindings(s nodestatus.Status) []Finding {
 	f := newFinding(finding.UDP, voterLossSeverity(s),
 		"UDP does not pass in both directions between "+humanize.JoinTruncated(pairs),
 		"check the network between those nodes, and that their firewalls allow TCP and UDP on the node port")
-	f.paths = paths
+	f.scope.paths = paths
 	return []Finding{f}
 }
 

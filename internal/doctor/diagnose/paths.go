@@ -52,7 +52,7 @@ func pathFindings(s nodestatus.Status) (out findingList) {
 	if len(faults) > 0 {
 		out.add(finding.SinglePath, finding.Warning, catalog[finding.SinglePath].advice,
 			"only one path works: %s", humanize.Join(faults))
-		out[0].paths = failed
+		out[0].scope.paths = failed
 	}
 	if len(without) > 0 {
 		f := newFinding(finding.SinglePath, finding.Warning,

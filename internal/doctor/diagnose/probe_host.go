@@ -174,7 +174,7 @@ func (e hostEvaluator) checkWitness() {
 	e.countCheck(finding.Witness)
 	if w.Problem != "" {
 		f := newFinding(finding.Witness, finding.Broken, w.Problem, "").about(e.Name)
-		f.paths = []nodePair{{e.Name, e.witness}}
+		f.scope.paths = []nodePair{{e.Name, e.witness}}
 		e.findings = append(e.findings, f)
 	} else if e.LeaseMS > 0 && e.LeaseMS < w.RoundTripMS/2*doctor.MinOneWayTripsPerLease {
 		e.addHostFinding(finding.Warning, finding.Witness,

@@ -73,7 +73,7 @@ func (e hostEvaluator) reportClaim(c doctor.Claim) {
 			"%s is using %s: this is either %s, which did not reply to the probe, or a host outside the cluster",
 			c.MAC, c.Address, a.Name)
 		if e.in.Status != nil && serves(*e.in.Status, a.Name, c.Address) {
-			e.findings[len(e.findings)-1].peers = []string{a.Name}
+			e.findings[len(e.findings)-1].scope.peers = []string{a.Name}
 		}
 		return
 	}
@@ -94,44 +94,6 @@ func serves(s nodestatus.Status, node, vip string) bool {
 // vrid-collision finding reports that.
 func isVirtualMAC(mac string) bool {
 	return strings.HasPrefix(mac, "00:00:5e:00:01:") || strings.HasPrefix(mac, "00:00:5e:00:02:")
-}
-
-// migrationPeer returns the VRRP router outside the cluster that shares the group with the cluster,
-// as during a migration from keepalived, or nil if there is none. Exactly one side must hold the
-// group: either the router is Active and no node serves the group, or a node serves it and the
-// router is a Backup.
-func (e *evaluator) migrationPeer(group string) *doctor.ForeignRouter {
-	held := e.in.Status == nil || slices.ContainsFunc(e.in.Status.VIPs, func(v nodestatus.VIPStatus) bool {
-		return v.Name == group && v.IsServed()
-	})
-	for _, f := range e.facts {
-		for i, r := range f.ForeignRouters {
-			if r.Group == group && r.Active != held && r.IsCompatible() {
-				return &f.ForeignRouters[i]
-			}
-		}
-	}
-	return nil
-}
-
-// isMigrationPeerClaim reports whether the claim to a VIP comes from an Active VRRP router that
-// shares the group with the cluster, as during a migration from keepalived (see migrationPeer).
-// That router also holds the VIPs that it does not advertise.
-func (e *evaluator) isMigrationPeerClaim(c doctor.Claim) bool {
-	isClaimed := func(prefix string) bool { return strings.HasPrefix(prefix, c.Address+"/") }
-	return e.in.Status != nil && slices.ContainsFunc(e.in.Status.VIPs, func(v nodestatus.VIPStatus) bool {
-		hasVIP := slices.ContainsFunc(v.Addresses, isClaimed)
-		if v.VRRP == nil && IsOutranked(v) {
-			return hasVIP // the group may be on an interface where the router has another MAC address
-		}
-		r := e.migrationPeer(v.Name)
-		if r == nil || !r.Active {
-			return false
-		}
-		// The router's MAC address is known only on the link of its adverts.
-		mayBeRouter := r.MAC == c.MAC || r.Interface != c.Interface
-		return mayBeRouter && (hasVIP || slices.Contains(r.Addresses, c.Address))
-	})
 }
 
 func (e hostEvaluator) checkForeignRouter(r doctor.ForeignRouter) {

@@ -47,7 +47,7 @@ func (e hostEvaluator) mergeHookPrograms() {
 	isListed := false
 	for i := range e.findings {
 		if f := &e.findings[i]; f.Code == fromStatus.Code && f.Node == e.Name && f.Severity > finding.Note {
-			f.lostGroups = fromStatus.lostGroups
+			f.scope.lostGroups = fromStatus.scope.lostGroups
 			f.isForecastInput = true
 			isListed = true
 		}

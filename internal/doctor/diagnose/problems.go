@@ -53,9 +53,9 @@ func problemFinding(node, witness string, p nodestatus.Problem) Finding {
 	f := newFinding(finding.Problem, finding.Warning, p.Message, p.Hint).withCode(p.Code).about(node)
 	switch {
 	case p.To != "":
-		f.paths = []nodePair{{node, p.To}}
+		f.scope.paths = []nodePair{{node, p.To}}
 	case p.Code == nodestatus.CodeWitnessNotRegistered:
-		f.culprit = witness
+		f.scope.culprit = witness
 	case p.Code == nodestatus.CodeDiskFailed:
 		f.Message = node + " " + p.Message
 		f.Advice = fmt.Sprintf(diskAdvice, node)

@@ -61,7 +61,7 @@ func otherWitnessFindings(s nodestatus.Status) []Finding {
 			"the VIPs are down during that restart")
 	for _, m := range s.Members {
 		if isWitness(m) {
-			f.peers = append(f.peers, m.Name)
+			f.scope.peers = append(f.scope.peers, m.Name)
 		}
 	}
 	return []Finding{f.withCode(codeOtherWitness)}

@@ -9,12 +9,26 @@ import (
 	"github.com/quorate/quorate/internal/nodestatus"
 )
 
+// A scope holds what the outputs do not show of a finding's subject. The relations below use it to tell
+// which findings are about the same fault.
+type scope struct {
+	peers   []string   // the nodes of a finding that is about several
+	paths   []nodePair // the failed paths, unless the subject is a single path
+	culprit string     // the node that is at fault, if that is not the subject
+
+	lostGroups []string // the groups that the node cannot take over, for a finding without Groups
+	blocked    []string // the VIPs that a host setting makes unreachable
+
+	failing       nodestatus.Code // the kind of failure behind the findings "check" and "unfit"
+	downInterface string          // the interface that makes the node ineligible, if that is known
+}
+
 // These functions decide whether the subjects of a cause and an effect are related; see explanation.
 
 func anySubject(_, _ *Finding) bool { return true }
 
 func sameNode(cause, effect *Finding) bool {
-	return effect.Node != "" && (cause.Node == effect.Node && cause.To == "" || slices.Contains(cause.peers, effect.Node))
+	return effect.Node != "" && (cause.Node == effect.Node && cause.To == "" || slices.Contains(cause.scope.peers, effect.Node))
 }
 
 // fromNode reports whether the cause is about the effect's node, or about the packets that it sends.
@@ -41,22 +55,16 @@ func breaksPath(cause, effect *Finding) bool {
 	return cause.To != "" && effect.Severity < finding.Outage && isOnPath
 }
 
-// isStandby reports whether the cause is about a node that could otherwise take over. The note that a
-// VRRP router outside the cluster will do so stays visible.
-func isStandby(cause, effect *Finding) bool {
-	return effect.Severity > finding.Note && isAmongPeers(cause, effect)
-}
-
 func isAmongPeers(cause, effect *Finding) bool {
-	return cause.To == "" && slices.Contains(effect.peers, cause.Node)
+	return cause.To == "" && slices.Contains(effect.scope.peers, cause.Node)
 }
 
-// isStandbyOfGroup is like isStandby for a cause that affects only some groups.
+// isStandbyOfGroup is like isAmongPeers for a cause that affects only some groups.
 func isStandbyOfGroup(cause, effect *Finding) bool {
-	if !isStandby(cause, effect) || len(effect.Groups) == 0 {
+	if !isAmongPeers(cause, effect) || len(effect.Groups) == 0 {
 		return false
 	}
-	return slices.Contains(cause.Groups, effect.Groups[0]) || slices.Contains(cause.lostGroups, effect.Groups[0])
+	return slices.Contains(cause.Groups, effect.Groups[0]) || slices.Contains(cause.scope.lostGroups, effect.Groups[0])
 }
 
 func sameSubject(cause, effect *Finding) bool { return cause.Subject == effect.Subject }
@@ -65,10 +73,10 @@ func sameSubject(cause, effect *Finding) bool { return cause.Subject == effect.S
 // their start.
 func (f *Finding) failedPaths() []nodePair {
 	isAboutOwnPaths := f.ID == finding.SinglePath || f.ID == finding.PacketLoss
-	if f.paths == nil && (f.To != "" || isAboutOwnPaths) {
+	if f.scope.paths == nil && (f.To != "" || isAboutOwnPaths) {
 		return []nodePair{{f.Node, f.To}}
 	}
-	return f.paths
+	return f.scope.paths
 }
 
 // isOnAllPaths reports whether the effect is only about paths to or from the cause's node.
@@ -79,7 +87,7 @@ func isOnAllPaths(cause, effect *Finding) bool {
 // hasSamePaths reports whether the effect is only about pairs of nodes that the cause lists as cut.
 func hasSamePaths(cause, effect *Finding) bool {
 	isOther := func(p nodePair) bool {
-		return !slices.Contains(cause.paths, p) && !slices.Contains(cause.paths, nodePair{p.to, p.from})
+		return !slices.Contains(cause.scope.paths, p) && !slices.Contains(cause.scope.paths, nodePair{p.to, p.from})
 	}
 	paths := effect.failedPaths()
 	return len(paths) > 0 && !slices.ContainsFunc(paths, isOther)
@@ -87,17 +95,17 @@ func hasSamePaths(cause, effect *Finding) bool {
 
 // blocksNode reports whether the cause keeps packets from the effect's node.
 func blocksNode(cause, effect *Finding) bool {
-	return cause.culprit != "" && cause.culprit == cmp.Or(effect.To, effect.Node)
+	return cause.scope.culprit != "" && cause.scope.culprit == cmp.Or(effect.To, effect.Node)
 }
 
 // blocksPaths reports whether the cause keeps packets from a node that all of the effect's paths have.
 func blocksPaths(cause, effect *Finding) bool {
-	return cause.culprit != "" && allHave(effect.failedPaths(), cause.culprit)
+	return cause.scope.culprit != "" && allHave(effect.failedPaths(), cause.scope.culprit)
 }
 
 // concernsPeer reports whether the effect is about one of the cause's peers, or only about paths to it.
 func concernsPeer(cause, effect *Finding) bool {
-	return slices.ContainsFunc(cause.peers, func(peer string) bool {
+	return slices.ContainsFunc(cause.scope.peers, func(peer string) bool {
 		return effect.Node == peer || allHave(effect.failedPaths(), peer)
 	})
 }
@@ -106,12 +114,12 @@ func concernsPeer(cause, effect *Finding) bool {
 // check that fails on that node is another fault.
 func losesLink(cause, effect *Finding) bool {
 	return fromNode(cause, effect) &&
-		(effect.failing == nodestatus.CodeInterfaceDown || effect.failing == codeLacksLAN)
+		(effect.scope.failing == nodestatus.CodeInterfaceDown || effect.scope.failing == codeLacksLAN)
 }
 
 // dependsOnInterface reports whether the effect is about the cause's node, and about no other interface.
 func dependsOnInterface(cause, effect *Finding) bool {
-	return fromNode(cause, effect) && (effect.downInterface == "" || isOrIsVLANOf(effect.downInterface, cause.Interface))
+	return fromNode(cause, effect) && (effect.scope.downInterface == "" || isOrIsVLANOf(effect.scope.downInterface, cause.Interface))
 }
 
 // isOrIsVLANOf reports whether name is parent, or the usual name of a VLAN interface on it.
