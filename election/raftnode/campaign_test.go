@@ -192,7 +192,6 @@ func TestRaftTimerYieldsToCampaign(t *testing.T) {
 // is storing its vote. That vote arrives before Raft's election timeout, which still applies.
 func TestCandidateAwaitsSlowVoter(t *testing.T) {
 	withLAN(t, 3, func(t *testing.T, l *lan) {
-		l.lease = 250 * time.Millisecond
 		disk := onFaultyDisk(l, 2)
 		l.form()
 		time.Sleep(time.Second)

@@ -96,7 +96,7 @@ type lan struct {
 }
 
 func newLAN(t *testing.T, n int) *lan {
-	l := &lan{t: t, trans: map[raft.ServerAddress]*raft.InmemTransport{}}
+	l := &lan{t: t, trans: map[raft.ServerAddress]*raft.InmemTransport{}, lease: 250 * time.Millisecond}
 	for i := range n {
 		store := raft.NewInmemStore()
 		l.hosts = append(l.hosts, &host{

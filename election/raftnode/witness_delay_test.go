@@ -35,7 +35,6 @@ func TestWitnessReceivesEntriesLast(t *testing.T) {
 		var by atomic.Int64
 		other := l.hosts[1]
 		witness := l.hosts[2]
-		l.lease = 250 * time.Millisecond
 		witness.self.Role = fsm.Witness
 		l.adjust = func(_ *host, n *Node) {
 			open := n.newTransport
@@ -129,7 +128,6 @@ func TestIsolatedLeaderWithholdsEntriesFromWitness(t *testing.T) {
 		leader := l.hosts[0]
 		other := l.hosts[1]
 		witness := l.hosts[2]
-		l.lease = 250 * time.Millisecond
 		witness.self.Role = fsm.Witness
 		l.wrapTransports(func(h *host, inner voteTransport) voteTransport {
 			if h != leader {
