@@ -105,7 +105,6 @@ func TestRefusedCandidateDelaysNoCampaign(t *testing.T) {
 		setSyncTime := l.formOnDisks(3 * time.Second)
 		must.Do(t, l.hosts[1].stop())
 		l.propose(l.hosts[0], assign(l.hosts[0], l.hosts[0].self.ID))
-		term := l.hosts[0].Leader().Term
 		must.Do(t, l.hosts[0].stop())
 		setSyncTime(10 * time.Millisecond)
 		must.Do(t, l.start(1).Campaign(t.Context()))
@@ -113,7 +112,8 @@ func TestRefusedCandidateDelaysNoCampaign(t *testing.T) {
 
 		began := time.Now()
 		must.Do(t, l.hosts[2].Campaign(t.Context()))
-		l.wantLeader(l.hosts[2], term+2)
+		// The term varies, because a campaign skips one if Raft's random timer has just made n3 a candidate.
+		waitUntil(t, "n3 is the leader", func() bool { return l.hosts[2].Leader().Self })
 		if took, limit := time.Since(began), protocol.ElectionWait(10*time.Millisecond); took > limit {
 			t.Errorf("the election after a refused vote took %v, want at most %v", took, limit)
 		}
