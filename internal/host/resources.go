@@ -55,14 +55,15 @@ func (h Host) Remove(res core.Resources) error {
 }
 
 // Reconcile reconciles the host with the desired state in one pass. It reinstalls missing
-// addresses, routes and rules, refreshes the lifetimes that are due, and reports orphaned and
-// foreign addresses.
+// addresses, routes and rules, restores sysctls, refreshes the lifetimes that are due, and reports
+// orphaned and foreign addresses.
 func (h Host) Reconcile(
 	held []core.Desired, vips []netip.Addr, lifetime func(until election.Instant) time.Duration,
 ) core.ReconcileResult {
 	h.egress.refresh()
 	otherClusters := h.otherClusters.refresh(vips, h.egress.fenceOrNil())
 	at := time.Now()
+	h.macs.restoreSysctls(at)
 	v, err := h.Kernel.CachedSnapshot()
 	if err != nil {
 		return core.ReconcileResult{Err: err}

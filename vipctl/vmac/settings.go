@@ -36,15 +36,6 @@ func (ds *Devices) setSysctl(version, device, name, value string) error {
 	return nil
 }
 
-// setSysctls sets several sysctls, given as name and value pairs, in order. It continues after an
-// error.
-func (ds *Devices) setSysctls(version, device string, values [][2]string) (err error) {
-	for _, s := range values {
-		err = errors.Join(err, ds.setSysctl(version, device, s[0], s[1]))
-	}
-	return err
-}
-
 // checkGlobalSysctls returns an error if a net.ipv4.conf.all sysctl would prevent correct ARP
 // replies for the VIPs. Per-interface settings cannot override those.
 func (ds *Devices) checkGlobalSysctls(d Device, parent kernel.LinkInfo) error {
@@ -109,66 +100,89 @@ func (ds *Devices) restoreParent(m installedDevice) error {
 	return errors.Join(errs...)
 }
 
+// A sysctl is a setting of an interface, with the value that a virtual MAC interface needs.
+type sysctl struct{ version, device, name, value string }
+
 // configure sets the sysctls of the virtual MAC interface and, for IPv4, of its parent, so that
-// each interface replies to address resolution only for its own addresses.
-func (ds *Devices) configure(d Device, name string) error {
+// each interface replies to address resolution only for its own addresses. It continues after an error,
+// and returns the names of the sysctls that it has changed.
+func (ds *Devices) configure(d Device, name string) (changed []string, err error) {
+	wanted, err := ds.wantedSysctls(d, name)
+	for _, s := range wanted {
+		have, readErr := ds.kernel.Sysctl(s.version, s.device, s.name)
+		lacksIPv6 := d.Family == vrrpcompat.IPv4 && s.version == "ipv6" && errors.Is(readErr, os.ErrNotExist)
+		if have == s.value || lacksIPv6 {
+			continue
+		}
+		setErr := ds.setSysctl(s.version, s.device, s.name, s.value)
+		if setErr == nil {
+			changed = append(changed, fmt.Sprintf("net.%s.conf.%s.%s", s.version, s.device, s.name))
+		}
+		err = errors.Join(err, setErr)
+	}
+	return changed, err
+}
+
+// wantedSysctls returns the settings for d, whose interface has the given name, in the order in which to set them.
+func (ds *Devices) wantedSysctls(d Device, name string) ([]sysctl, error) {
 	forwarding, err := ds.kernel.Sysctl(d.Family.String(), d.Parent, "forwarding")
 	if err != nil {
-		return err
+		return nil, err
 	}
-	if d.Family == vrrpcompat.IPv4 {
-		return errors.Join(ds.configureIPv4(name, forwarding), ds.configureParent(d.Parent))
+	if d.Family == vrrpcompat.IPv6 {
+		return ipv6Sysctls(name, forwarding), nil
 	}
-	return ds.configureIPv6(name, forwarding)
-}
-
-func (ds *Devices) configureParent(parent string) error {
-	ignore, err := ds.kernel.Sysctl("ipv4", parent, "arp_ignore")
+	ignore, err := ds.kernel.Sysctl("ipv4", d.Parent, "arp_ignore")
 	if err != nil {
-		return err
+		return nil, err
 	}
-	// arp_ignore values 2 and 8 are already stricter than 1, the value set here.
-	if ignore != "2" && ignore != arpIgnoreAll {
-		err = ds.setSysctl("ipv4", parent, "arp_ignore", arpIgnoreOthers)
+	if ignore != "2" && ignore != arpIgnoreAll { // those are already stricter
+		ignore = arpIgnoreOthers
 	}
-	return errors.Join(err, ds.setSysctl("ipv4", parent, "arp_announce", arpAnnounceOwn))
+	return append(ipv4Sysctls(name, forwarding),
+		sysctl{"ipv4", d.Parent, "arp_ignore", ignore}, sysctl{"ipv4", d.Parent, "arp_announce", arpAnnounceOwn}), nil
 }
 
-func (ds *Devices) configureIPv4(device, forwarding string) error {
-	return errors.Join(ds.disableIPv6(device), ds.setSysctls("ipv4", device, [][2]string{
+func ipv4Sysctls(device, forwarding string) []sysctl {
+	return []sysctl{
+		{"ipv6", device, "disable_ipv6", "1"},
 		// Reply to ARP for the VIPs, but not for the parent's addresses.
-		{"arp_ignore", arpIgnoreOthers},
-		{"arp_announce", arpAnnounceOwn},
-		{"arp_filter", "0"},
+		{"ipv4", device, "arp_ignore", arpIgnoreOthers},
+		{"ipv4", device, "arp_announce", arpAnnounceOwn},
+		{"ipv4", device, "arp_filter", "0"},
 		// Packets arrive on this interface, but replies leave through its parent, so strict reverse
 		// path filtering would drop them all.
-		{"rp_filter", "2"},
+		{"ipv4", device, "rp_filter", "2"},
 		// Forward packets sent to the virtual MAC address if the parent forwards.
-		{"forwarding", forwarding},
-	}))
-}
-
-// disableIPv6 disables IPv6 on the interface of an IPv4 virtual router.
-func (ds *Devices) disableIPv6(device string) error {
-	err := ds.setSysctl("ipv6", device, "disable_ipv6", "1")
-	if errors.Is(err, os.ErrNotExist) {
-		return nil // the kernel has no IPv6
+		{"ipv4", device, "forwarding", forwarding},
 	}
-	return err
 }
 
-func (ds *Devices) configureIPv6(device, forwarding string) error {
-	// Disable ARP replies: IPv4 is active even on an IPv6 virtual router's interface, which would
-	// otherwise reply for the parent's addresses.
-	return errors.Join(ds.setSysctl("ipv4", device, "arp_ignore", arpIgnoreAll),
-		ds.setSysctls("ipv6", device, [][2]string{
-			// Do not derive a link-local address from the MAC address, because it would be the same
-			// on every node of the virtual router. This must come first, because the kernel
-			// generates the address as soon as IPv6 is enabled.
-			{"addr_gen_mode", "1"},
-			// Do not configure addresses from router advertisements either.
-			{"accept_ra", "0"},
-			{"forwarding", forwarding},
-			{"disable_ipv6", "0"},
-		}))
+func ipv6Sysctls(device, forwarding string) []sysctl {
+	return []sysctl{
+		// Disable ARP replies: IPv4 is active even on an IPv6 virtual router's interface, which would
+		// otherwise reply for the parent's addresses.
+		{"ipv4", device, "arp_ignore", arpIgnoreAll},
+		// Do not derive a link-local address from the MAC address, because it would be the same
+		// on every node of the virtual router. This must precede disable_ipv6, because the kernel
+		// generates the address as soon as IPv6 is enabled.
+		{"ipv6", device, "addr_gen_mode", "1"},
+		// Do not configure addresses from router advertisements either.
+		{"ipv6", device, "accept_ra", "0"},
+		{"ipv6", device, "forwarding", forwarding},
+		{"ipv6", device, "disable_ipv6", "0"},
+	}
+}
+
+// RestoreSysctls sets the sysctls again that Ensure has set for d, and returns the names of those that another
+// program had changed. systemd-sysctl and udev apply their wildcards to every interface, at any time.
+func (ds *Devices) RestoreSysctls(d Device) (changed []string, err error) {
+	ds.mu.Lock()
+	defer ds.mu.Unlock()
+	defer d.wrapError("restore the sysctls of", &err)
+	name, err := ds.lookupName(d)
+	if err != nil {
+		return nil, err
+	}
+	return ds.configure(d, name)
 }

@@ -160,3 +160,23 @@ func TestVirtualMACForwards(t *testing.T) {
 		}
 	}
 }
+
+// TestRestoreSysctls changes every sysctl that Ensure has set, one at a time.
+func TestRestoreSysctls(t *testing.T) {
+	l := newSwitchedLAN(t)
+	for _, v := range vmacs {
+		name := ensure(t, l.devicesA, v.Device).Name
+		for _, s := range must.Get(l.devicesA.wantedSysctls(v.Device, name))(t) {
+			file := sysctlPath(s.version, s.device, s.name)
+			other := "0"
+			if s.value == other {
+				other = "1"
+			}
+			writeSysctl(t, l.a, file, other)
+			changed, err := l.devicesA.RestoreSysctls(v.Device)
+			if got := readSysctl(t, l.a, file); err != nil || len(changed) != 1 || got != s.value {
+				t.Errorf("RestoreSysctls() = %q, %v, and %s = %s; want only that one set to %s", changed, err, file, got, s.value)
+			}
+		}
+	}
+}
