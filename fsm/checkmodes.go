@@ -7,13 +7,13 @@ import (
 
 // This file has the rules for health checks with selects_role or owner_only.
 
+// RequiresRole reports whether the group may be placed only where the health check passes, because the health
+// check selects a role. With a weight, it is placed as by any weighted health check.
+func (c *Check) RequiresRole() bool { return c.SelectsRole && c.Weight == 0 }
+
 // validateMode rejects the combinations of selects_role, owner_only and other keys that cannot
 // work.
 func (c Check) validateMode(s section) {
-	if c.SelectsRole && c.Weight != 0 {
-		s.addProblem("selects_role", true,
-			"cannot be combined with weight, because a node in another role could then hold the group")
-	}
 	if !c.OwnerOnly {
 		if c.StartPeriod != 0 {
 			s.addProblem("start_period", c.StartPeriod, "requires owner_only: true")

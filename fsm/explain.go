@@ -246,8 +246,7 @@ func (p *plan) describePolicy(u *unit, g *Group) []string {
 		text = fmt.Sprintf("preempt: the group moves to a less loaded node once that node has been eligible for %s, if "+
 			"the move reduces the difference in load by more than the group's weight", g.Preempt.Delay)
 	}
-	if slices.ContainsFunc(g.Checks, func(c string) bool { return p.checkWeights[c] != 0 }) ||
-		slices.ContainsFunc(g.TrackInterfaces, func(t TrackedInterface) bool { return t.Weight != 0 }) {
+	if g.hasWeights(p.checkWeights) {
 		byWeights := "if a weighted health check or interface lowers the owner's score below another node's, " +
 			"the group moves regardless of preempt"
 		if hasDelay := g.Preempt.Yes && g.Preempt.Delay > 0; hasDelay {

@@ -32,6 +32,8 @@ var gatedSettings = []gatedSetting{
 		firstCheck(func(c Check) bool { return c.Command != nil && c.Command.KeepChildren })},
 	{feature.PermanentAddresses, "has a permanent address", firstGroup(Group.hasPermanentAddress)},
 	{feature.AdvertInterface, "uses vrrp.interface", firstGroup(func(g Group) bool { return g.VRRP.Interface != "" })},
+	{feature.FullWeights, "uses selects_role with a weight",
+		firstCheck(func(c Check) bool { return c.SelectsRole && c.Weight != 0 })},
 }
 
 // checkFeatureLevels rejects a configuration that uses a feature newer than the cluster's format

@@ -79,6 +79,9 @@ type Event struct {
 	// Cause says why the lease of the previous owner expired, or for EventOwnerResumed that of the
 	// owner. It requires format version 7 (see Level).
 	Cause LapseCause `json:",omitzero"`
+	// Released is the previous owner's own reason, if it had stopped serving the group before the change. It
+	// requires format version 11.
+	Released string `json:",omitzero"`
 	// Hook names the hook of a hook event; empty stands for the active hook. It requires format
 	// version 8.
 	Hook string `json:",omitzero"`
@@ -177,7 +180,7 @@ func (r Reason) ServesUntilApplied() bool {
 }
 
 // Report adds measurements to the history that only the nodes involved can make. It changes nothing
-// else except the hook failures, and ignores events that are no longer in the history.
+// else except the hook failures and State.HadFullWeights, and ignores events that are no longer in the history.
 type Report struct {
 	Opened   []TakeoverTiming    `json:",omitempty"` // reported by the owner
 	Reopened []OwnerInterruption `json:",omitempty"` // reported by the owner
@@ -193,6 +196,17 @@ type Report struct {
 	NodeHooks []NodeHookResult `json:",omitempty"`
 	// Reported by the node that ran the health checks; requires format version 8.
 	HealthChanges []HealthChange `json:",omitempty"`
+	// Reported by the previous owner; requires format version 11.
+	Released []OwnerRelease `json:",omitempty"`
+	// Reported by the leader; requires format version 11.
+	FullWeights *FullWeights `json:",omitempty"`
+}
+
+// OwnerRelease records why the previous owner of a group had stopped serving it.
+type OwnerRelease struct {
+	Group  string
+	Epoch  uint64 // the epoch of the new owner
+	Reason string // such as no-carrier
 }
 
 // CheckFailure records which health checks failed on the previous owner and caused a group to move.
@@ -366,6 +380,12 @@ func (s *State) applyReport(index uint64, c Command) {
 			update(i).Cause = l.Cause
 		}
 	}
+	for _, o := range r.Released {
+		if i := s.findOwnerEvent(o.Group, o.Epoch); i >= 0 && s.Events[i].Released == "" {
+			update(i).Released = truncateWhy(o.Reason)
+		}
+	}
+	s.applyFullWeights(r.FullWeights)
 	s.applyHookResults(index, c)
 	s.applyNodeHookResults(index, c)
 	s.applyHealthChanges(index, c)

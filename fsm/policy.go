@@ -87,8 +87,8 @@ type Check struct {
 	Weight int
 
 	// SelectsRole marks a health check that is expected to fail on standby nodes, such as a test
-	// for the primary of a database. It changes what is reported, not where the group is placed. It
-	// requires cluster format version 7 (see Level).
+	// for the primary of a database. See RequiresRole for its effect on placement. It requires
+	// cluster format version 7 (see Level), and together with a Weight version 11.
 	SelectsRole bool `json:",omitempty"`
 	// OwnerOnly makes the health check run only on the node that holds the group, for a service
 	// that the active hook starts. It requires cluster format version 7.

@@ -56,6 +56,9 @@ type State struct {
 	// The failures of backup and fault hooks; read them with StopHookFailures. Requires format
 	// version 8.
 	StopFailures []NodeHookResult `json:",omitempty"`
+	// HadFullWeights holds the groups whose weighted health checks and tracked interfaces have passed on all
+	// possible owners at once since they were last changed. Requires format version 11.
+	HadFullWeights map[string]bool `json:",omitempty"`
 }
 
 // A Revision is a current or past version of the cluster configuration.
@@ -264,6 +267,7 @@ func (s *State) applyReplace(index uint64, c Command) error {
 	s.Document = doc
 	s.recordRevision(c, c.Replace.By)
 	s.deleteStopFailures(s.isObsolete)
+	s.forgetFullWeights(&old)
 	s.appendEvent(Event{Index: index, At: c.At, Kind: EventConfigChanged, Revision: doc.Revision, By: c.Replace.By})
 	if err := s.trackDocumentChange(index, old, s.Assignments); err != nil {
 		return err

@@ -112,6 +112,8 @@ const (
 	// With WitnessBacklog, every host can fetch the entries that it lacks from a shared witness. A node
 	// stores and fetches them at any level, but relies on another node to do so only from this one.
 	WitnessBacklog Gate = 11
+	FullWeights    Gate = 11 // fsm.Report.FullWeights, and selects_role with a weight
+	ReleaseReasons Gate = 11 // fsm.Report.Released
 )
 
 // In reports whether a cluster or a node at the given level has the feature.
