@@ -138,12 +138,21 @@ func arpFrame(
 func UnsolicitedNA(addr netip.Addr, mac net.HardwareAddr, router bool, to MulticastGroup) ([]byte, error) {
 	switch to {
 	case AllNodes:
-		return naFrame(allNodes, addr, mac, router)
+		return naFrame(addr, allNodes, addr, mac, router)
 	case AllRouters:
-		return naFrame(allRouters, addr, mac, router)
+		return naFrame(addr, allRouters, addr, mac, router)
 	default:
 		return nil, fmt.Errorf("neighbor advertisement for %s: unknown audience: %v", addr, to)
 	}
+}
+
+// UnsolicitedNAFrom is like UnsolicitedNA for a host's announcement to all nodes, but with the IPv6 source
+// address src instead of addr.
+func UnsolicitedNAFrom(src, addr netip.Addr, mac net.HardwareAddr) ([]byte, error) {
+	if err := checkTarget(src, mac); err != nil {
+		return nil, fmt.Errorf("neighbor advertisement from %s: %w", src, err)
+	}
+	return naFrame(src, allNodes, addr, mac, false)
 }
 
 // UnicastNS returns a unicast Ethernet frame announcing to one neighbor that the IPv6 address addr
@@ -164,12 +173,12 @@ func UnicastNS(addr netip.Addr, mac net.HardwareAddr, to Neighbour) ([]byte, err
 	})
 }
 
-func naFrame(dst, addr netip.Addr, mac net.HardwareAddr, router bool) ([]byte, error) {
+func naFrame(src, dst, addr netip.Addr, mac net.HardwareAddr, router bool) ([]byte, error) {
 	if err := checkTarget(addr, mac); err != nil {
 		return nil, fmt.Errorf("neighbor advertisement for %s: %w", addr, err)
 	}
 	addr = addr.WithZone("")
-	return ndpFrame(multicastMAC(dst), mac, addr, dst, &ndp.NeighborAdvertisement{
+	return ndpFrame(multicastMAC(dst), mac, src.WithZone(""), dst, &ndp.NeighborAdvertisement{
 		Router:        router,
 		Override:      true,
 		TargetAddress: addr,

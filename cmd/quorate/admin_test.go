@@ -402,15 +402,23 @@ func TestSnapshotFile(t *testing.T) {
 	}
 }
 
-func TestDescribeFaultTolerance(t *testing.T) {
-	for n, want := range map[int]string{
-		1: "no fault tolerance",
-		2: "if either fails",
-		3: "3 voters remain: the cluster tolerates 1 failure",
-		5: "tolerates 2 failures",
+func TestDescribeRemainingVoters(t *testing.T) {
+	for _, tt := range []struct {
+		voters    int
+		tolerance *int
+		want      string
+	}{
+		{1, new(0), "no fault tolerance"},
+		{2, new(0), "if either fails"},
+		{3, new(1), "3 voters remain: the cluster tolerates 1 failure"},
+		{3, new(0), "no fault tolerance, because not all of them are ready"},
+		{3, nil, "`quorate status` shows"},
+		{5, new(1), "tolerates 1 failure"},
+		{5, new(2), "tolerates 2 failures"},
 	} {
-		if got := describeFaultTolerance(n); !strings.Contains(got, want) {
-			t.Errorf("describeFaultTolerance(%d) = %q, want it to contain %q", n, got, want)
+		got := describeRemainingVoters(api.Removed{Voters: tt.voters, FaultTolerance: tt.tolerance})
+		if !strings.Contains(got, tt.want) {
+			t.Errorf("describeRemainingVoters() for %d voters = %q, want it to contain %q", tt.voters, got, tt.want)
 		}
 	}
 }

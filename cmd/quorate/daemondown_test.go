@@ -65,7 +65,7 @@ func TestHeadlineWithoutDaemon(t *testing.T) {
 		checkHeadline(t, configure(t, t.TempDir(), "leese: 1s\n"),
 			"OUTAGE: the daemon is not running and cannot start: ",
 			"leese: unknown key; did you mean lease?",
-			"correct the error, then run `systemctl start quorate`")
+			"correct the error, then run `systemctl enable --now quorate`")
 	})
 	t.Run("no capabilities", func(t *testing.T) {
 		enterNetns(t)
@@ -78,7 +78,7 @@ func TestHeadlineWithoutDaemon(t *testing.T) {
 				err, out)
 		}
 		checkHeadline(t, file, "OUTAGE: the daemon is not running; it exited with: ", "run it as root",
-			"correct the error, then run `systemctl start quorate`")
+			"correct the error, then run `systemctl enable --now quorate`")
 	})
 	t.Run("startup", func(t *testing.T) {
 		for name, tc := range map[string]struct{ old, new, want string }{
@@ -97,7 +97,7 @@ func TestHeadlineWithoutDaemon(t *testing.T) {
 					t.Fatalf("run succeeded, want an error:\n%s", out)
 				}
 				checkHeadline(t, file, "OUTAGE: the daemon is not running; it exited with: ", tc.want,
-					"correct the error, then run `systemctl start quorate`")
+					"correct the error, then run `systemctl enable --now quorate`")
 			})
 		}
 	})
@@ -113,6 +113,6 @@ func TestHeadlineWithoutDaemon(t *testing.T) {
 		checkHeadline(t, configure(t, t.TempDir(), ""),
 			"OUTAGE: the daemon is not running, and another program holds 10.0.0.200/24 on eth0", "",
 			"if that program is keepalived, run `systemctl disable --now keepalived`, "+
-				"then run `systemctl start quorate`")
+				"then run `systemctl enable --now quorate`")
 	})
 }

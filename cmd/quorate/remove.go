@@ -7,8 +7,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/internal/api"
+	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/internal/termui"
-	"github.com/quorate/quorate/internal/util/humanize"
 )
 
 func newRemoveCommand() *cobra.Command {
@@ -38,7 +38,7 @@ node must be drained first, even with --force.`,
 		},
 		render: func(p *termui.Page, r api.Removed) {
 			fmt.Fprintf(p, "%s was removed; its name and address can be reused\n%s\n",
-				r.Node, describeFaultTolerance(r.Voters))
+				r.Node, describeRemainingVoters(r))
 		},
 	})
 	c.Flags().BoolVar(&req.Force, "force", false, "remove the node even if this causes an outage")
@@ -47,16 +47,18 @@ node must be drained first, even with --force.`,
 	return c
 }
 
-// describeFaultTolerance describes how many failures a cluster with n remaining voters can
-// tolerate.
-func describeFaultTolerance(n int) string {
-	switch tolerated := (n - 1) / 2; {
-	case n == 1:
+// describeRemainingVoters says how many voters are left after a removal, and how many of them may fail.
+func describeRemainingVoters(r api.Removed) string {
+	remain := fmt.Sprintf("%d voters remain", r.Voters)
+	switch {
+	case r.Voters == 1:
 		return "1 voter remains: no fault tolerance; add two nodes"
-	case tolerated == 0:
-		return fmt.Sprintf("%d voters remain: no fault tolerance, the VIPs go down if either fails; "+
-			"add a node or a witness", n)
-	default:
-		return fmt.Sprintf("%d voters remain: the cluster tolerates %s", n, humanize.Count(tolerated, "failure"))
+	case r.Voters == 2:
+		return remain + ": no fault tolerance, the VIPs go down if either fails; add a node or a witness"
+	case r.FaultTolerance == nil: // the daemon runs an earlier release
+		return remain + "; `quorate status` shows how many may fail"
+	case *r.FaultTolerance < 1:
+		return remain + ": no fault tolerance, because not all of them are ready; see `quorate status`"
 	}
+	return remain + ": the cluster " + diagnose.DescribeTolerance(*r.FaultTolerance)
 }

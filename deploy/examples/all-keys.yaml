@@ -351,7 +351,8 @@ checks:
     # passes, a negative one while it fails. (-254 to 254; default: 0)
     weight: 0
     # The health check selects a role, such as the primary of a database, so a failure on a standby
-    # node is normal and causes no warning. (not with weight or owner_only; default: false)
+    # node is normal and causes no warning. With a weight, the key changes only that, and not the
+    # placement. (not with owner_only; default: false)
     # selects_role: true
     # Run the health check only on the node that holds the group, for a service that the active hook
     # starts. After a failure the group moves, or else the service restarts in place. (used by one

@@ -54,6 +54,9 @@ type Event struct {
 	Reason string `json:"reason,omitempty"`
 	// The health checks that failed on the previous owner, if they caused the change.
 	Checks string `json:"checks,omitempty"`
+	// Why the previous owner had released the group before the change, as reported by that node once it is
+	// back; docs/reasons.md lists the reasons.
+	ReleaseReason string `json:"release_reason,omitempty"`
 	// For the kinds unhealthy and healthy, the health checks that changed.
 	Health *HealthChange `json:"health,omitempty"`
 	// Why the lease expired, as reported by the node that held it; absent until that node is back.

@@ -59,6 +59,7 @@ func toAPIEvent(st *fsm.State, e *fsm.Event) Event {
 		out.To = st.NameOf(e.To)
 		out.Reason = e.Reason.String()
 		out.Checks = e.Why
+		out.ReleaseReason = e.Released
 		p := e.Phases
 		if e.Opened || p.Detected+p.Elected+p.Committed > 0 {
 			out.Phases = phasesUntilAssigned(e)

@@ -47,6 +47,8 @@ type LiveStatus struct {
 	ExternalRouters []VRRPNeighbour      `json:"outside"` // VRRP routers outside this cluster
 	// The groups for which this node cannot tell whether they are served.
 	UnknownGroups []string `json:"unknown_groups,omitempty"`
+	// The nodes on which a health check or tracked interface fails, where that is a fault.
+	UnhealthyNodes []string `json:"unhealthy_nodes,omitempty"`
 }
 
 // A LiveEvents is the `events` message of GET /v1/live. Like GET /v1/events, it contains the events
@@ -137,6 +139,7 @@ func (v *viewer) buildStatus(ctx context.Context, st nodestatus.Status) LiveStat
 		Findings:        diagnose.EncodeForStatus(found),
 		Status:          st,
 		ExternalRouters: []VRRPNeighbour{},
+		UnhealthyNodes:  diagnose.UnhealthyNodes(st),
 	}
 	for i := range st.VIPs {
 		if st.IsUnknown(&st.VIPs[i]) {
@@ -174,8 +177,10 @@ func (v *viewer) sendEvents(st nodestatus.Status) error {
 	}
 	out := LiveEvents{After: v.index, Events: e, Reasons: map[string]string{}}
 	for _, ev := range e.Events {
-		if text := nodestatus.DescribeReason(ev.Reason); text != "" {
-			out.Reasons[ev.Reason] = text
+		for _, reason := range []string{ev.Reason, ev.ReleaseReason} {
+			if text := nodestatus.DescribeReason(reason); text != "" {
+				out.Reasons[reason] = text
+			}
 		}
 	}
 	v.index = e.Index

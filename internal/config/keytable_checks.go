@@ -125,11 +125,11 @@ var checkKeys = &section{
 			name:         "selects_role",
 			kind:         kindBool,
 			def:          "false",
-			constraints:  "not with weight or owner_only",
+			constraints:  "not with owner_only",
 			example:      "true",
 			commentedOut: true,
 			doc: "the health check selects a role, such as the primary of a database, so a failure on a standby node " +
-				"is normal and causes no warning",
+				"is normal and causes no warning. With a weight, the key changes only that, and not the placement",
 		},
 		{
 			name:         "owner_only",

@@ -187,6 +187,14 @@ func TestAddresses(nonce uint64, i int) (v4, v6 netip.Addr) {
 	return v4, netip.AddrFrom16(b)
 }
 
+// TestSource returns the link-local address from which the IPv6 test address a is announced. No host has a route
+// to a itself, so a firewall that filters by reverse path would drop a packet from there.
+func TestSource(a netip.Addr) netip.Addr {
+	b := a.As16()
+	copy(b[:], []byte{0xfe, 0x80, 7: 0})
+	return netip.AddrFrom16(b)
+}
+
 // IsTestAddress reports whether a could have been returned by TestAddresses. If such an address is
 // in none of an interface's subnets, a neighbour entry for it was created by a probe.
 func IsTestAddress(a netip.Addr) bool {

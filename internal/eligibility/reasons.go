@@ -51,7 +51,7 @@ type Reason struct {
 	detail    string // follows the predicate, unless the node has given a more exact cause
 	summary   string // describes the name in the history; empty if the name never appears there
 	remedy    string // what an operator can do to remove the reason at once; empty if nothing
-	repair    string // how to repair the fault that a node reports; empty if only its cause can tell
+	repair    string // how to remove a reason that disqualifies a host and has no remedy
 }
 
 // The reasons that follow from the replicated state.
@@ -69,17 +69,23 @@ var (
 // The reasons that other nodes observe.
 var (
 	Unreachable = &Reason{Name: "unreachable", Effect: Excluded, Lasting: true,
-		predicate: "is unreachable from a majority of voters"}
+		predicate: "is unreachable from a majority of voters",
+		repair:    "start quorate on {node}, or repair its host or its network"}
 	Stopping = &Reason{Name: "stopping", Effect: Excluded, Lasting: true,
-		predicate: "is stopping"}
+		predicate: "is stopping",
+		repair:    "start quorate on {node} again once it has stopped"}
 	NotOperational = &Reason{Name: "not-operational", Effect: Excluded,
-		predicate: "is not operational"}
+		predicate: "is not operational",
+		repair:    "repair the disk, the clock or the network of {node}"}
 	LacksConfig = &Reason{Name: "lacks-config", Effect: Excluded, Overridable: true,
-		predicate: "has not evaluated the current configuration yet"}
+		predicate: "has not evaluated the current configuration yet",
+		repair:    "wait until the configuration is active on {node}"}
 	UnknownRole = &Reason{Name: "other-role", Effect: Excluded, Chosen: true, Overridable: true,
-		predicate: "is excluded until its role check for {group} is known to pass"}
+		predicate: "is excluded until its role check for {group} is known to pass",
+		repair:    promote}
 	Overdue = &Reason{Name: "overdue", Effect: Excluded,
-		predicate: "did not bring up {group} in time"}
+		predicate: "did not bring up {group} in time",
+		repair:    "fix the error that the daemon has logged on {node}"}
 	FailedToOpen = &Reason{Name: "failed-to-open", Effect: Avoided,
 		predicate: "recently failed to bring up {group}, so other nodes are preferred"}
 	RecentlyLost = &Reason{Name: "recently-lost", Effect: Avoided,
@@ -89,6 +95,7 @@ var (
 const (
 	isIneligible = "is ineligible for {group}"
 	checkVLAN    = "check the VLAN and the switch port of that interface on {node}"
+	promote      = "promote the service on one node, so that the role check passes there"
 	failsCheck   = "fails a health check for {group}"
 )
 
@@ -113,33 +120,40 @@ var reported = named(map[election.Unfit]*Reason{
 	election.UnfitConflict: {Effect: Excluded,
 		predicate: isIneligible,
 		detail:    "another host is using one of the VIPs",
-		summary:   "another host uses one of the VIPs"},
+		summary:   "another host uses one of the VIPs",
+		repair:    "remove the VIP from the other host that uses it"},
 	election.UnfitReleasedByOperator: {Effect: Excluded,
 		predicate: isIneligible,
 		detail:    "the group was just released manually",
-		summary:   "an operator released the group"},
+		summary:   "an operator released the group",
+		repair:    "wait a few seconds, after which the release on {node} ends"},
 	election.UnfitKernelRefused: {Effect: Excluded,
 		predicate: isIneligible,
 		detail:    "the kernel does not accept a VIP, a route or a fence update",
-		summary:   "the kernel rejected a VIP or the fence"},
+		summary:   "the kernel rejected a VIP or the fence",
+		repair:    "fix the error of the kernel, which the daemon has logged on {node}"},
 	election.UnfitManualAddress: {Effect: Excluded,
 		predicate: isIneligible,
 		detail:    "one of the VIPs is configured on that node outside quorate",
-		summary:   "a VIP was added to the host outside quorate"},
+		summary:   "a VIP was added to the host outside quorate",
+		repair:    "remove that address on {node}, also from the network configuration"},
 	election.UnfitClockSlewed: {Effect: Excluded,
 		predicate: isIneligible,
 		detail:    "the node's clock is being slewed",
-		summary:   "the clock was being slewed"},
+		summary:   "the clock was being slewed",
+		repair:    "wait until the clock is in sync on {node}, or let the NTP client step it"},
 	election.UnfitCheckFailed: {Effect: Failing, FailsCheck: true, HidesRole: true,
 		predicate: failsCheck,
 		detail:    "a health check is failing, or a tracked interface is down",
 		repair:    "repair the service on {node}, or whatever else the health check tests"},
 	election.UnfitRoleCheckFailed: {Effect: Failing, FailsCheck: true, Chosen: true,
 		predicate: failsCheck,
-		detail:    "the node is in another role, according to a health check with selects_role"},
+		detail:    "the node is in another role, according to a health check with selects_role",
+		repair:    promote},
 	election.UnfitBackoff: {Effect: Failing, FailsCheck: true, Overridable: true,
 		predicate: failsCheck,
-		detail:    "the service failed when the node last owned the group, and the node is backing off"},
+		detail:    "the service failed when the node last owned the group, and the node is backing off",
+		repair:    "repair the service on {node}, and then wait for the next attempt or run `quorate rerun`"},
 	election.UnfitNoAdvertSource: {Effect: Failing, HidesRole: true,
 		predicate: "cannot advertise {group}",
 		detail:    "the interface has no address to send VRRP adverts from",
@@ -187,7 +201,7 @@ func Named(name string) *Reason {
 // Summary describes a reason that the history has recorded under name, or returns "".
 func Summary(name string) string { return Named(name).summary }
 
-// Repair says how to repair the named node, which reports the reason. It may return "".
+// Repair says how to repair the named node or nodes, which have the reason. It may return "".
 func (r *Reason) Repair(node string) string { return strings.ReplaceAll(r.repair, "{node}", node) }
 
 // Disqualifies reports whether a node that has the reason is at best the last resort, and so loses

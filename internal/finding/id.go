@@ -54,6 +54,7 @@ const (
 	AddressProto       ID = "address-proto"
 	ARPAnnounce        ID = "arp-announce"
 	ARPIgnore          ID = "arp-ignore"
+	Boot               ID = "boot"
 	ByHand             ID = "by-hand"
 	Capabilities       ID = "capabilities"
 	ClaimsFilter       ID = "claims-filter"

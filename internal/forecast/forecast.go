@@ -25,11 +25,12 @@ type Forecaster struct {
 
 // A groupResult is shared between statuses, and must not be modified.
 type groupResult struct {
-	forecast *nodestatus.Forecast
-	remedy   string
+	forecast  *nodestatus.Forecast
+	remedy    string
+	obstacles *nodestatus.Obstacles
 }
 
-// Annotate sets the fields Forecast, NoStandby and Remedy of each group in s. in must be the result of
+// Annotate sets the fields Forecast, NoStandby, Remedy and Obstacles of each group in s. in must be the result of
 // leader.Controller.Observe at the moment at which s was taken.
 func (f *Forecaster) Annotate(s *nodestatus.Status, in *placement.Inputs) {
 	if w := newWorld(s, in); !reflect.DeepEqual(w, f.last) {
@@ -42,6 +43,7 @@ func (f *Forecaster) Annotate(s *nodestatus.Status, in *placement.Inputs) {
 		r := f.results[v.Name]
 		v.Forecast = r.forecast
 		v.Remedy = r.remedy
+		v.Obstacles = r.obstacles
 		v.NoStandby = expectsStandby && r.forecast != nil && lacksStandby(r.forecast.IfFails, v)
 	}
 }
@@ -63,7 +65,6 @@ func (w *world) predict() map[string]groupResult {
 		}
 	}
 	results := make(map[string]groupResult, len(groups))
-	weights := w.in.State.Document.CheckWeights()
 	untested := groupsWithUntestedService(&w.in.State.Document)
 	for _, owner := range slices.SortedFunc(maps.Keys(owned), fsm.InstanceID.Compare) {
 		failure := w.without(owner, fails)
@@ -72,28 +73,39 @@ func (w *world) predict() map[string]groupResult {
 			results[g.Name] = groupResult{forecast: &nodestatus.Forecast{
 				IfFails:   failure.outcome(g, untested[g.Name]),
 				IfStopped: stop.outcome(g, untested[g.Name]),
-				LoweredOn: w.loweredStandbys(g, g.MaxAdjust(weights)),
+				LoweredOn: w.loweredStandbys(g),
 			}}
 		}
 	}
-	for group, remedy := range w.remedies() {
-		results[group] = groupResult{results[group].forecast, remedy}
+	stuck := w.stuckGroups()
+	remedies := w.remedies(stuck)
+	for name, g := range stuck {
+		r := groupResult{forecast: results[name].forecast, remedy: remedies[name]}
+		if w.in.Owner(name).IsZero() {
+			r.obstacles = w.whyUnowned(g)
+		}
+		results[name] = r
 	}
 	return results
 }
 
 const maxLoweredStandbys = 16
 
-// loweredStandbys returns the standbys of g whose sum of weights is below best, that of a healthy node.
-func (w *world) loweredStandbys(g *fsm.Group, best int) (names []string) {
+// loweredStandbys returns the standbys of g whose sum of weights is below that of a healthy node.
+func (w *world) loweredStandbys(g *fsm.Group) (names []string) {
 	for _, m := range w.members {
 		n := w.in.Nodes[m.node.ID]
 		isStandby := m.node.Role == fsm.Member && m.node.ID != w.in.Owner(g.Name) && !g.Excludes(m.node.Name)
-		if isStandby && n.Recent && !n.LacksConfig && n.Reports[g.Name].Adjust < min(best, election.MaxAdjust) {
+		if isStandby && n.Recent && !n.LacksConfig && w.isLowered(m.node.ID, g) {
 			names = append(names, m.node.Name)
 		}
 	}
 	return names[:min(len(names), maxLoweredStandbys)]
+}
+
+// isLowered reports whether a weighted health check or tracked interface of g fails on a node.
+func (w *world) isLowered(id fsm.InstanceID, g *fsm.Group) bool {
+	return w.in.Nodes[id].Reports[g.Name].Adjust < min(g.MaxAdjust(w.checkWeights), election.MaxAdjust)
 }
 
 // groupsWithUntestedService returns the groups whose service runs only on the owner, so that a standby

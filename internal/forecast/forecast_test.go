@@ -26,9 +26,10 @@ import (
 // A fixture is a cluster that n1 leads and observes.
 type fixture struct {
 	*coretest.Cluster
-	forecaster forecast.Forecaster
-	edits      map[string][]func(*election.Renewal)    // by node name
-	reported   map[string][]nodestatus.ReportedFinding // by node name
+	forecaster   forecast.Forecaster
+	edits        map[string][]func(*election.Renewal)    // by node name
+	reported     map[string][]nodestatus.ReportedFinding // by node name
+	recordCursor int                                     // how many effects runAndRecord has seen
 }
 
 // newFixture returns a cluster in which n1 serves the group web.

@@ -109,11 +109,16 @@ const maxNamedNodes = 3
 // lackOfSuccessor returns the outcome for a group that no node gets.
 func (s *scenario) lackOfSuccessor(g *fsm.Group) nodestatus.Outcome {
 	var faults, choices, awaitingRole []string
+	var obstacles []eligibility.Obstacle
 	for _, m := range s.members {
 		if m.node.Role != fsm.Member || m.node.ID == s.owner {
 			continue
 		}
 		v := s.next.Verdict(m.node, g)
+		obstacles = append(obstacles, v.Worst())
+		if v.Has(eligibility.Drained) { // the drain may be hidden by a fault, and outlasts its repair
+			obstacles = append(obstacles, eligibility.Obstacle{Reason: eligibility.Drained, Node: m.node.Name, Group: g})
+		}
 		switch {
 		case !v.IsChosen() && m.cannotStart(g.Name):
 			faults = append(faults, m.node.Name+" "+cannotStart)
@@ -131,6 +136,7 @@ func (s *scenario) lackOfSuccessor(g *fsm.Group) nodestatus.Outcome {
 		return s.lackOfRole(g, awaitingRole)
 	}
 	o := s.down(nodestatus.CodeNoStandby, listReasons(slices.Concat(faults, choices)))
+	o.Advice = adviseOn(obstacles)
 	o.ByDesign = o.ByDesign || len(faults) == 0 || s.hasDrainedStandby(g)
 	if !s.hasQuorum {
 		o.Notes = []string{s.describeLoss(s.in.State.NameOf(s.owner))}
@@ -244,11 +250,12 @@ func (s *scenario) doubtAboutGroup(m member, g *fsm.Group) nodestatus.Outcome {
 // takeover returns the outcome for a group that one of the successors brings up.
 func (s *scenario) takeover(g *fsm.Group, successors []int) nodestatus.Outcome {
 	o := nodestatus.Outcome{Result: nodestatus.ResultHealthy}
-	setUnhealthy := func(code nodestatus.Code, reason string) {
+	setUnhealthy := func(code nodestatus.Code, reason, advice string) {
 		if o.Result == nodestatus.ResultHealthy {
 			o.Result = nodestatus.ResultUnhealthy
 			o.Code = code
 			o.Reason = reason
+			o.Advice = advice
 		}
 	}
 	for _, i := range successors {
@@ -260,17 +267,22 @@ func (s *scenario) takeover(g *fsm.Group, successors []int) nodestatus.Outcome {
 			case obstacle.Effect == eligibility.Avoided:
 				o.Notes = append(o.Notes, obstacle.String())
 			default:
-				setUnhealthy(nodestatus.Code(obstacle.Name), obstacle.String())
+				setUnhealthy(nodestatus.Code(obstacle.Name), obstacle.String(), obstacle.Repair(m.node.Name))
 			}
+		}
+		if s.in.State.HadFullWeights[g.Name] && s.isLowered(m.node.ID, g) {
+			failed := eligibility.Of(election.UnfitCheckFailed)
+			setUnhealthy(nodestatus.Code(failed.Name), m.node.Name+" fails a weighted health check or tracked interface",
+				failed.Repair(m.node.Name))
 		}
 		for _, setting := range m.Settings {
 			subject := fmt.Sprintf("a host setting on %s (finding %s) ", m.node.Name, setting.ID)
 			isBlocked := func(a netip.Addr) bool { return slices.Contains(setting.Addresses, a.String()) }
 			switch {
 			case slices.ContainsFunc(g.Addrs(), isBlocked):
-				setUnhealthy(nodestatus.CodeHostSetting, subject+"blocks one of the VIPs")
+				setUnhealthy(nodestatus.CodeHostSetting, subject+"blocks one of the VIPs", "")
 			case setting.IsTruncated:
-				setUnhealthy(nodestatus.CodeHostSetting, subject+"blocks many VIPs")
+				setUnhealthy(nodestatus.CodeHostSetting, subject+"blocks many VIPs", "")
 			case len(setting.Addresses) == 0:
 				o.Notes = append(o.Notes, subject+"may affect the group")
 			}

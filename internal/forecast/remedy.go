@@ -11,11 +11,11 @@ import (
 	"github.com/quorate/quorate/internal/placement"
 )
 
-// remedies returns what an operator can do to bring up the groups that are down, by name. It runs the
+// remedies returns what an operator can do to bring up the stuck groups, by name. It runs the
 // decision without the drains, and then also without the priorities of 0, and names what stands in the
 // way of the first move that each group would make.
-func (w *world) remedies() map[string]string {
-	stuck := w.stuckGroups()
+func (w *world) remedies(stuck map[string]*fsm.Group) map[string]string {
+	stuck = maps.Clone(stuck)
 	remedies := map[string]string{}
 	in := w.in
 	for _, relax := range []func(fsm.State) *fsm.State{asIs, withoutDrains, withoutZeroPriorities} {

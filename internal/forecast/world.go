@@ -27,6 +27,7 @@ type world struct {
 	delayed map[string]bool // the groups whose failover would be delayed
 	// affinityRoots is the result of fsm.Document.AffinityRoots.
 	affinityRoots []int
+	checkWeights  map[string]int // the result of fsm.Document.CheckWeights
 }
 
 // A member is one node of a world.
@@ -52,6 +53,7 @@ func (m member) cannotStart(group string) bool {
 
 func newWorld(s *nodestatus.Status, in *placement.Inputs) *world {
 	w := &world{in: *in, blind: whyBlind(s, in), affinityRoots: in.State.Document.AffinityRoots()}
+	w.checkWeights = in.State.Document.CheckWeights()
 	w.in.Nodes = maps.Clone(in.Nodes)
 	w.in.ConfigPending = false
 	w.in.ReportsPending = false

@@ -186,7 +186,7 @@ func (m *monitor) recordResult(a attempt, err error) {
 		r.Reason = m.state.lastFailure.Text
 		r.Output = m.state.lastFailure.Output
 	}
-	if !m.spec.check.OwnerOnly && !m.spec.check.SelectsRole {
+	if !m.spec.check.OwnerOnly && !m.spec.check.RequiresRole() {
 		r.LastRun = m.state.lastRun
 		r.Request = a.request
 	}

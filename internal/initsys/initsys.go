@@ -3,7 +3,10 @@
 // systemctl or journalctl.
 package initsys
 
-import "cmp"
+import (
+	"cmp"
+	"strings"
+)
 
 // host describes the host of this process.
 var host struct {
@@ -30,15 +33,12 @@ var (
 	Keepalived = Service{"keepalived", "keepalived"}
 )
 
-// Start returns the instruction to start the service.
-func (s Service) Start() string { return s.instruction("start", "start") }
-
-// StartWitness is like Witness.Start, but names the command if there is no systemd unit.
+// StartWitness is like Witness.Enable, but names the command if there is no systemd unit.
 func StartWitness() string {
 	if host.withoutSystemd {
 		return "start `quorate witness` with the same flags as before"
 	}
-	return Witness.Start()
+	return Witness.Enable()
 }
 
 // Stop returns the instruction to stop the service.
@@ -49,6 +49,11 @@ func (s Service) Restart() string { return s.instruction("restart", "restart") }
 
 // Enable returns the instruction to start the service now and at every boot.
 func (s Service) Enable() string { return s.instruction("enable --now", "start") }
+
+// EnableUnit is like Service.Enable for the systemd unit with the given file name.
+func EnableUnit(file string) string {
+	return Service{strings.TrimSuffix(file, ".service"), file}.Enable()
+}
 
 // Disable returns the instruction to stop the service permanently.
 func (s Service) Disable() string { return s.instruction("disable --now", "stop") }

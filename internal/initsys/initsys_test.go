@@ -11,7 +11,6 @@ func TestPhrases(t *testing.T) {
 		logFile        string
 		systemd, plain string
 	}{
-		{Daemon.Start, "", "run `systemctl start quorate`", "start the daemon"},
 		{Daemon.Enable, "", "run `systemctl enable --now quorate`", "start the daemon"},
 		{Daemon.Disable, "", "run `systemctl disable --now quorate`", "stop the daemon"},
 		{Keepalived.Stop, "", "run `systemctl stop keepalived`", "stop keepalived"},

@@ -9,10 +9,13 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/quorate/quorate/internal/unitfile"
 )
 
 // RunningAddresses returns the VIPs configured in the keepalived processes of this network
@@ -42,15 +45,35 @@ func addressesInProc(proc string) (out []netip.Addr) {
 		if _, err := os.Stat(root + "/"); err != nil {
 			root = "/"
 		}
-		host, _ := os.Hostname() // keepalived's default config-id
-		file := cmp.Or(flagValue(args, "-f", "--use-file"), "/etc/keepalived/keepalived.conf")
-		source := Source{Path: strings.TrimPrefix(file, "/")}
-		configID := cmp.Or(flagValue(args, "-i", "--config-id"), host)
-		out = append(out, Addresses(regularFileFS(root), source, configID)...)
+		out = append(out, addressesFor(regularFileFS(root), args)...)
 	}
 	slices.SortFunc(out, netip.Addr.Compare)
 	return slices.Compact(out) // keepalived runs as two processes, so each VIP was found twice
 }
+
+// AddressesAtBoot returns the VIPs that keepalived will manage after the next boot of the host whose file system
+// is root.
+func AddressesAtBoot(root fs.FS) []netip.Addr {
+	unit := unitfile.Load(root, unitfile.Keepalived)
+	if unit == nil || !unitfile.StartsAtBoot(root, unitfile.Keepalived) {
+		return nil
+	}
+	return addressesFor(root, unit.Command(root))
+}
+
+// addressesFor returns the VIPs of a keepalived that is started with args.
+func addressesFor(root fs.FS, args []string) []netip.Addr {
+	if slices.ContainsFunc(args, withoutVRRP.MatchString) {
+		return nil
+	}
+	host, _ := os.Hostname() // keepalived's default config-id
+	file := cmp.Or(flagValue(args, "-f", "--use-file"), "/etc/keepalived/keepalived.conf")
+	configID := cmp.Or(flagValue(args, "-i", "--config-id"), host)
+	return Addresses(root, Source{Path: strings.TrimPrefix(file, "/")}, configID)
+}
+
+// withoutVRRP matches the flag that starts only the load balancer, also after short flags that take no value.
+var withoutVRRP = regexp.MustCompile(`^(?:--check$|-[DGIRVXadelmnx]*C)`)
 
 // flagValue returns the value of a command-line flag given by its short or long name, or "" if the
 // flag is absent.

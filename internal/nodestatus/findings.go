@@ -65,6 +65,10 @@ type ReportedFinding struct {
 	Unstartable []string `json:"unstartable,omitempty"`
 	// The node cannot run the before_active hooks of further groups.
 	MoreUnstartable bool `json:"more_unstartable,omitempty"`
+	// All hooks that the node cannot run are before_active hooks.
+	OnlyStartHooks bool `json:"only_before_active,omitempty"`
+	// The first few of the nodes to or from which the reporting node loses packets.
+	LossyPeers []string `json:"lossy_peers,omitempty"`
 	// In a note about check-failed: interface-down if only tracked interfaces fail.
 	FailingCode Code `json:"failing_code,omitempty"`
 }

@@ -13,7 +13,8 @@ type Forecast struct {
 	IfFails   Outcome `json:"if_fails"`   // If the owner's host fails.
 	IfStopped Outcome `json:"if_stopped"` // If the owner's daemon is stopped.
 	// Nodes other than the owner on which a weighted health check or tracked interface fails. That
-	// lowers their priority, but they remain healthy successors. At most 16 are listed.
+	// lowers their priority, and makes them unhealthy successors if it is known to be a fault; see
+	// weighted_fault_on. At most 16 are listed.
 	LoweredOn []string `json:"lowered_on,omitempty"`
 }
 
@@ -30,6 +31,8 @@ type Outcome struct {
 	// Kind of the reason; absent if the result is healthy. docs/reasons.md lists the codes.
 	Code   Code   `json:"code,omitempty"`
 	Reason string `json:"reason,omitempty"` // Human-readable reason for any result but healthy.
+	// How to remove the reason, if it lies with the other nodes.
+	Advice string `json:"do,omitempty"`
 	// Human-readable caveats that do not change the result.
 	Notes []string `json:"notes,omitempty"`
 	// The group goes down, or to an unhealthy node, because of the operator's choice: priorities, roles,

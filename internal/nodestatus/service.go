@@ -36,4 +36,6 @@ type UnusableHooks struct {
 	Programs    int    `json:"programs"` // Number of such programs.
 	// Groups that cannot start on the node, because a before_active hook has such a program.
 	Unstartable []string `json:"unstartable,omitempty"`
+	// Only before_active hooks have such programs.
+	OnlyStartHooks bool `json:"only_before_active,omitempty"`
 }

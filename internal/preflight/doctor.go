@@ -3,6 +3,7 @@ package preflight
 // This file runs the tests of `quorate check` for `quorate doctor`.
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,6 +18,7 @@ import (
 	"github.com/quorate/quorate/internal/doctor"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/internal/finding"
+	"github.com/quorate/quorate/internal/unitfile"
 	"github.com/quorate/quorate/internal/util/humanize"
 )
 
@@ -27,7 +29,7 @@ const (
 )
 
 // ExamineRunning examines the host of a daemon that was started with cfg: the groups that are active,
-// and the file as it is now. st is the cluster's state, or nil if the node has no cluster.
+// the file as it is now, and the next boot. st is the cluster's state, or nil if the node has no cluster.
 func ExamineRunning(cfg *config.Config, st *fsm.State) doctor.Preflight {
 	active := *cfg
 	if st != nil {
@@ -38,7 +40,8 @@ func ExamineRunning(cfg *config.Config, st *fsm.State) doctor.Preflight {
 	if st != nil {
 		file.CompareWithCluster(func(string) (*fsm.State, error) { return st, nil })
 	}
-	return summarize(mergeWithActive(file.Findings, &active))
+	boot := examineBoot(os.DirFS("/"), cmp.Or(unitfile.Own(), unitfile.Daemon), active.Document)
+	return summarize(append(mergeWithActive(file.Findings, &active), boot...))
 }
 
 // ExamineStopped examines cfg on a host whose daemon is not running.

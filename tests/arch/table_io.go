@@ -61,6 +61,11 @@ var ioPackages = []packageSpec{
 		purpose: "join tokens and witness tokens: encoding, parsing and key derivation",
 	},
 	{
+		path:    "internal/unitfile",
+		layer:   layerIO,
+		purpose: "systemd's unit files: their settings, and whether they start at boot",
+	},
+	{
 		path:        "internal/util/connlimit",
 		layer:       layerIO,
 		peerImports: []string{"internal/util/syncx"},

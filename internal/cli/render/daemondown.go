@@ -27,7 +27,7 @@ func DaemonDownFinding(requestErr error, mayBeRunning bool, h stale.Report) diag
 		Code:     nodestatus.Code(finding.Daemon),
 		Severity: finding.Outage,
 		Message:  requestErr.Error(),
-		Advice:   daemon.Start() + "; to find out why it stopped, see " + daemon.Log(),
+		Advice:   daemon.Enable() + "; to find out why it stopped, see " + daemon.Log(),
 	}
 	if mayBeRunning {
 		f.Advice = "see " + daemon.Log() + "; if it stays unresponsive, " + daemon.Restart() + ". The kernel " +
@@ -39,17 +39,17 @@ func DaemonDownFinding(requestErr error, mayBeRunning bool, h stale.Report) diag
 	switch {
 	case h.StartError != "":
 		f.Message = "the daemon is not running and cannot start: " + h.StartError
-		f.Advice = "correct the error, then " + daemon.Start()
+		f.Advice = "correct the error, then " + daemon.Enable()
 	case foreign:
 		f.Message = fmt.Sprintf("the daemon is not running, and another program holds %s on %s", a.Address, a.Interface)
 		f.Message += humanize.Prefixed("; the daemon exited with: ", h.ExitError)
-		f.Advice = "if that program is keepalived, " + initsys.Keepalived.Disable() + ", then " + daemon.Start()
+		f.Advice = "if that program is keepalived, " + initsys.Keepalived.Disable() + ", then " + daemon.Enable()
 	case h.ExitError != "":
 		f.Message = "the daemon is not running; it exited with: " + h.ExitError
-		f.Advice = "correct the error, then " + daemon.Start()
+		f.Advice = "correct the error, then " + daemon.Enable()
 	}
 	if slices.ContainsFunc(h.Addresses, exposed) {
-		f.Advice = "run `quorate release` to remove the stale addresses, then " + daemon.Start()
+		f.Advice = "run `quorate release` to remove the stale addresses, then " + daemon.Enable()
 	}
 	return f
 }

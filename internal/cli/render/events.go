@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/api"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
 )
 
@@ -35,6 +36,10 @@ func EventColumns(e api.Event, now time.Time) []string {
 		details = DescribeOutage(e)
 		if e.Checks != "" {
 			reason += ": " + e.Checks
+		}
+		if e.ReleaseReason != "" {
+			released := cmp.Or(nodestatus.DescribeReason(e.ReleaseReason), e.ReleaseReason)
+			details = humanize.JoinNonEmpty("; ", e.From+" had released the group: "+released, details)
 		}
 		if e.From == e.To {
 			action = "stays on " + e.To

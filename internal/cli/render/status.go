@@ -259,6 +259,9 @@ func MemberLabels(st nodestatus.Status, m nodestatus.MemberStatus) string {
 	if m.Instance == st.Instance {
 		labels = append(labels, "this node")
 	}
+	if slices.Contains(diagnose.UnhealthyNodes(st), m.Name) {
+		labels = append(labels, "UNHEALTHY")
+	}
 	if m.Drained {
 		labels = append(labels, "drained")
 	}

@@ -57,6 +57,15 @@ func WitnessFindings(w *server.Status) (out []diagnose.Finding) {
 			"check that quorate is running there and can reach "+cmp.Or(w.Address, "this host")+
 				" over TCP and UDP; if a cluster no longer exists, run `quorate witness forget CLUSTER`")
 	}
+	if unit := w.DisabledUnit; unit != "" {
+		out = append(out, diagnose.Finding{
+			ID:       finding.Boot,
+			Code:     nodestatus.Code(finding.Boot),
+			Severity: finding.Warning,
+			Message:  "the shared witness on this host will not start after a reboot, because " + unit + " is not enabled",
+			Advice:   "stop the witness if it was started by hand, and " + initsys.EnableUnit(unit),
+		})
+	}
 	return out
 }
 

@@ -37,8 +37,8 @@ func (a *Answers) Prompt(in io.Reader, out io.Writer, host HostNetwork) error {
 	q.promptList(&a.Peers, "Other nodes", "one, two or four addresses; "+NoneAnswer+": no failover",
 		validator("--peers"))
 	if a.isPair() && a.Witness == "" {
-		q.promptString(&a.Witness, "Witness token", "two nodes need a third vote; run `quorate witness` on "+
-			"a third host to get a token; "+NoneAnswer+": no fault tolerance yet", func() error {
+		q.promptString(&a.Witness, "Witness token", "two nodes need a third vote; on a third host, run "+
+			"`systemctl enable --now quorate-witness`, and `quorate witness --token` to get a token; "+NoneAnswer+": no fault tolerance yet", func() error {
 			if a.Witness == NoneAnswer {
 				a.Witness = ""
 			}

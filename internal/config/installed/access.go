@@ -16,6 +16,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/unitfile"
 )
 
 // A HostReview holds the problems of the health checks and hooks on this host, by certainty.
@@ -40,8 +41,8 @@ func ReviewOnHost(doc fsm.Document) HostReview {
 		}
 	}
 	unusable, inShell := reviewExecutables(root, doc)
-	daemon := loadDaemonUnit(root)
-	out.Unusable = slices.Concat(out.Unusable, reviewAccess(doc, daemon.sandbox()), unusable)
+	daemon := unitfile.Load(root, unitfile.Daemon)
+	out.Unusable = slices.Concat(out.Unusable, reviewAccess(doc, sandboxOf(daemon)), unusable)
 	out.Suspect = slices.Concat(out.Suspect, inShell, reviewOrdering(root, doc, daemon))
 	return out
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strings"
 
 	"golang.org/x/sys/unix"
 
@@ -33,9 +34,10 @@ func UsedBy(node string, doc fsm.Document) fsm.Document {
 type HookPrograms []hookProgram
 
 type hookProgram struct {
-	name   string
-	key    string   // of a hook that runs the program
-	starts []string // the groups for which a before_active hook runs the program
+	name        string
+	key         string   // of a hook that runs the program
+	starts      []string // the groups for which a before_active hook runs the program
+	hasOtherUse bool     // another kind of hook runs the program
 }
 
 // HookProgramsOf returns the hook programs of the named node. Those of before_active hooks come first.
@@ -54,6 +56,7 @@ func HookProgramsOf(node string, doc fsm.Document) (all HookPrograms) {
 			all = append(all, hookProgram{name: argv[0], key: key})
 		}
 		all[i].starts = append(all[i].starts, starts...)
+		all[i].hasOtherUse = all[i].hasOtherUse || !strings.HasSuffix(key, "hooks.before_active")
 	}
 	for _, g := range doc.Groups {
 		add("hooks.before_active", doc.Hooks.BeforeActive, g.Name)
@@ -76,9 +79,10 @@ func (all HookPrograms) Unusable() (found *nodestatus.UnusableHooks) {
 		}
 		if p := problems[0]; found == nil {
 			description := fmt.Sprintf("%s: %s: %s", program.key, program.name, p.Text)
-			found = &nodestatus.UnusableHooks{Description: description, Hint: p.Hint}
+			found = &nodestatus.UnusableHooks{Description: description, Hint: p.Hint, OnlyStartHooks: true}
 		}
 		found.Programs++
+		found.OnlyStartHooks = found.OnlyStartHooks && !program.hasOtherUse
 		found.Unstartable = append(found.Unstartable, program.starts...)
 	}
 	if found != nil {

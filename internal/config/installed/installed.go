@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/unitfile"
 )
 
 // Missing returns a problem for each program, user or CA file that the health checks and hooks of
@@ -30,7 +31,7 @@ func Missing(doc fsm.Document) []config.Problem {
 	return p
 }
 
-func loadHostSandbox() sandbox { return loadDaemonUnit(os.DirFS("/")).sandbox() }
+func loadHostSandbox() sandbox { return sandboxOf(unitfile.Load(os.DirFS("/"), unitfile.Daemon)) }
 
 type problemList []config.Problem
 

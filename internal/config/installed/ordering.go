@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/unitfile"
 )
 
 // This file warns of a deadlock. If the daemon's unit is ordered after another unit, systemd runs no job
@@ -28,8 +29,8 @@ var (
 
 // reviewOrdering warns about each backup or fault hook that waits for a job of a systemd unit which is
 // ordered before the daemon. It reads the scripts from root.
-func reviewOrdering(root fs.FS, doc fsm.Document, daemon unit) []config.Problem {
-	after := strings.Fields(strings.Join(daemon.values("After"), " "))
+func reviewOrdering(root fs.FS, doc fsm.Document, daemon unitfile.Unit) []config.Problem {
+	after := strings.Fields(strings.Join(daemon.Values("After"), " "))
 	if len(after) == 0 {
 		return nil
 	}
@@ -60,7 +61,7 @@ func (r *reviewer) checkOrdering(s source, after []string) {
 			isNamed := func(listed string) bool { return listed == name || listed == name+".service" }
 			if i := slices.IndexFunc(after, isNamed); i >= 0 {
 				r.warn(fmt.Sprintf("%s waits for systemctl, but %s has After=%s, so the hook can hang while the daemon stops",
-					s.location(l), daemonUnit, after[i]), fixJobMode)
+					s.location(l), unitfile.Daemon, after[i]), fixJobMode)
 			}
 		}
 	}

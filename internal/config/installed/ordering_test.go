@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/unitfile"
 )
 
 func TestReviewOrdering(t *testing.T) {
@@ -18,7 +19,9 @@ func TestReviewOrdering(t *testing.T) {
 		"opt/notify": {Data: []byte("#!/bin/sh\nsystemctl stop db; systemctl -q reload 'app' >/dev/null\n")},
 		"opt/other":  {Data: []byte("#!/bin/sh\n# systemctl stop app\nsystemctl stop db && logger app\nsystemctl start app\n")},
 	}
-	review := func(doc fsm.Document) []config.Problem { return reviewOrdering(root, doc, loadDaemonUnit(root)) }
+	review := func(doc fsm.Document) []config.Problem {
+		return reviewOrdering(root, doc, unitfile.Load(root, unitfile.Daemon))
+	}
 	group := func(h fsm.Hooks) fsm.Document { return fsm.Document{Groups: []fsm.Group{{Name: "web", Hooks: h}}} }
 	for command, want := range map[string]string{
 		"/usr/bin/systemctl stop app":            "vips.web.hooks.backup: the command waits for systemctl",

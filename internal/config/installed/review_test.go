@@ -11,6 +11,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/keepalived/script"
+	"github.com/quorate/quorate/internal/unitfile"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -106,7 +107,7 @@ func TestLoadSandbox(t *testing.T) {
 	root := fstest.MapFS{"usr/lib/systemd/system/quorate.service": unit}
 	check := func(name string, want sandbox) {
 		t.Helper()
-		if got := loadDaemonUnit(root).sandbox(); !reflect.DeepEqual(got, want) {
+		if got := sandboxOf(unitfile.Load(root, unitfile.Daemon)); !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: sandbox() = %+v, want %+v", name, got, want)
 		}
 	}

@@ -4,6 +4,8 @@ import (
 	"path"
 	"slices"
 	"strings"
+
+	"github.com/quorate/quorate/internal/unitfile"
 )
 
 // A sandbox holds the restrictions of the daemon's systemd unit that can keep a program from being
@@ -15,14 +17,14 @@ type sandbox struct {
 	visible       []string // paths that are visible despite the settings above
 }
 
-// sandbox returns the restrictions of the unit.
-func (u unit) sandbox() sandbox {
+// sandboxOf returns the restrictions of the unit.
+func sandboxOf(u unitfile.Unit) sandbox {
 	s := sandbox{
-		protectHome:   u.isEnabled(protectHome, "tmpfs"),
-		privateTmp:    u.isEnabled(privateTmp, "disconnected"),
-		noDACOverride: !hasCapability(u.values("CapabilityBoundingSet"), "CAP_DAC_OVERRIDE"),
+		protectHome:   isEnabled(u, protectHome, "tmpfs"),
+		privateTmp:    isEnabled(u, privateTmp, "disconnected"),
+		noDACOverride: !hasCapability(u.Values("CapabilityBoundingSet"), "CAP_DAC_OVERRIDE"),
 	}
-	for _, value := range u.values("BindPaths", "BindReadOnlyPaths") {
+	for _, value := range u.Values("BindPaths", "BindReadOnlyPaths") {
 		s.visible = appendPaths(s.visible, value)
 	}
 	return s
@@ -81,4 +83,9 @@ func (s sandbox) hiddenBy(name string) string {
 		return privateTmp
 	}
 	return ""
+}
+
+// isEnabled reports whether the last value of a setting is true, or is the given mode.
+func isEnabled(u unitfile.Unit, key, mode string) bool {
+	return slices.Contains([]string{"yes", "true", "on", "1", mode}, strings.ToLower(u.Last(key)))
 }

@@ -3,6 +3,7 @@ package collect
 import (
 	"net/netip"
 	"slices"
+	"sync"
 
 	"github.com/vishvananda/netlink"
 
@@ -16,7 +17,8 @@ type hostView struct {
 	local    map[netip.Addr]bool    // all addresses of this host
 	prefixes map[int][]netip.Prefix // the same with their prefix lengths, by interface index
 	// The source prefixes of all routing rules that select by source address.
-	ruleSources []netip.Prefix
+	ruleSources        []netip.Prefix
+	reversePathFilters func() reversePathFilters // reads the firewall at most once
 }
 
 func readHostView(k *kernel.Kernel) (*hostView, error) {
@@ -25,6 +27,7 @@ func readHostView(k *kernel.Kernel) (*hostView, error) {
 		return nil, err
 	}
 	h := &hostView{kernel: k, local: map[netip.Addr]bool{}, prefixes: map[int][]netip.Prefix{}}
+	h.reversePathFilters = sync.OnceValue(findReversePathFilters)
 	for index, p := range snapshot.All {
 		h.local[p.Addr()] = true
 		h.prefixes[index] = append(h.prefixes[index], p)

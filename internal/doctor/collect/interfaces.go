@@ -30,9 +30,9 @@ type InterfaceUse struct {
 	// The VIPs whose group installs routes or rules, which then decide the return path.
 	WithRoutes         []netip.Addr
 	Keeping            []netip.Addr // the VIPs whose group has keep_connections
+	WithVMAC           []netip.Addr // the VIPs whose group has a virtual MAC address
 	Adverts4, Adverts6 bool         // whether VRRP adverts are multicast on the interface
 	Unicast            bool         // whether any group sends unicast VRRP adverts
-	VMAC               bool         // whether any group uses a virtual MAC address
 }
 
 // AddInterfaces sets f.Interfaces to the interfaces that the groups in doc use on this host,
@@ -83,7 +83,7 @@ func DescribeInterfaces(
 			Adverts4: u.Adverts4,
 			Adverts6: u.Adverts6,
 			Unicast:  u.Unicast,
-			VMAC:     u.VMAC,
+			VMAC:     len(u.WithVMAC) > 0,
 		}
 		if l, err := netlink.LinkByName(u.Interface); err == nil {
 			a := l.Attrs()
@@ -113,9 +113,10 @@ func DescribeInterfaces(
 func (h *hostView) describeRouting(d *doctor.Interface, u InterfaceUse, l netlink.Link) {
 	d.OffSubnet = h.offSubnetVIPs(u, l)
 	d.Misrouted, d.ReturnPath = h.misroutedVIPs(u, l)
+	d.Firewalled, d.FirewallChain = h.firewalledVIPs(u, l)
 	d.DefaultRouteVia = h.otherDefaultRoute(u.Keeping, l)
 	// Check only strict rp_filter. Skip virtual MAC interfaces, which have their own setting.
-	if d.Sysctls["rp_filter"] == 1 && !u.VMAC {
+	if d.Sysctls["rp_filter"] == 1 && !d.VMAC {
 		d.RPFiltered = h.rpFilteredVIPs(u, l, d.OffSubnet)
 	}
 }
@@ -126,7 +127,7 @@ func (h *hostView) describeRouting(d *doctor.Interface, u InterfaceUse, l netlin
 func (h *hostView) offSubnetVIPs(u InterfaceUse, l netlink.Link) (out []string) {
 	subnets := h.subnetsOn(l)
 	for _, a := range u.Slash32 {
-		if u.VMAC || !anyContains(subnets, a) {
+		if len(u.WithVMAC) > 0 || !anyContains(subnets, a) {
 			out = append(out, a.String())
 		}
 	}

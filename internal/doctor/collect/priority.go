@@ -24,6 +24,11 @@ var familyNames = map[nftables.TableFamily]string{
 	nftables.TableFamilyNetdev: "netdev",
 }
 
+// describeChain names a chain as the nft command does.
+func describeChain(ch *nftables.Chain) string {
+	return fmt.Sprintf("%s %s %s", familyNames[ch.Table.Family], ch.Table.Name, ch.Name)
+}
+
 // latePriorityChains names the nftables chains that set the priority of packets after the fence's
 // tables have stored their mark in it. It skips whatever it cannot read.
 //
@@ -45,7 +50,7 @@ func latePriorityChains() (names []string) {
 		}
 		rules, _ := c.GetRules(ch.Table, ch)
 		if slices.ContainsFunc(rules, setsPriority) {
-			names = append(names, fmt.Sprintf("%s %s %s", familyNames[ch.Table.Family], ch.Table.Name, ch.Name))
+			names = append(names, describeChain(ch))
 		}
 	}
 	return names

@@ -198,7 +198,7 @@ func (p *interfaceProbe) buildFrames() (out [][]byte) {
 		add(vipctl.GratuitousARP(v4, p.mac, vipctl.ARPReply))
 	}
 	if p.hasVIP(netip.Addr.Is6) {
-		add(vipctl.UnsolicitedNA(v6, p.mac, false, vipctl.AllNodes))
+		add(vipctl.UnsolicitedNAFrom(doctor.TestSource(v6), v6, p.mac))
 	}
 	return out
 }

@@ -60,7 +60,9 @@ func InterfaceUses(doc fsm.Document, resolve InterfaceResolver) []InterfaceUse {
 			if g.KeepFor > 0 {
 				u.Keeping = append(u.Keeping, addr)
 			}
-			u.VMAC = u.VMAC || g.VMAC
+			if g.VMAC {
+				u.WithVMAC = append(u.WithVMAC, addr)
+			}
 			useOf(cmp.Or(g.VRRP.Interface, name)).addAdverts(g.VRRP, addr)
 		}
 	}

@@ -15,7 +15,7 @@ var groupCatalog = map[finding.ID]catalogEntry{
 		cause: "A group's VIPs are down, or its owner reports a problem with the group. With a `before_active` " +
 			"hook, the VIPs are down in every takeover until that hook has succeeded.",
 		impact: "clients may not be able to reach the group's VIPs",
-		advice: "run `quorate explain GROUP` to see why",
+		advice: "repair what keeps the nodes from the group; the message names it, and `quorate explain GROUP` lists all of it",
 		topic:  "troubleshooting.md#the-vip-is-down",
 	},
 	finding.HookFailed: {
@@ -44,7 +44,7 @@ var groupCatalog = map[finding.ID]catalogEntry{
 			"has priority 0 for the group. This is also reported if another host uses an address that was " +
 			"added to the group, and by `quorate doctor` if the successor is unhealthy.",
 		impact: "if the owner fails, no node can take over the group",
-		advice: "undrain or start another node, or give it a priority above 0 in vips.GROUP.priority",
+		advice: "repair, start or undrain another node, or give it a priority above 0 in vips.GROUP.priority",
 		topic:  "troubleshooting.md#the-vip-does-not-fail-over",
 	},
 	finding.StopHookFailed: {
@@ -58,7 +58,7 @@ var groupCatalog = map[finding.ID]catalogEntry{
 	finding.Unfit: {
 		cause:  "A node is ineligible for some groups, for example because an interface is down or a health check fails.",
 		impact: "those groups move to the node only as a last resort, or not at all",
-		fix:    "run `quorate status` on that node, or `quorate explain GROUP`, to see the cause",
+		fix:    "repair the interface or the service that the message names",
 	},
 	finding.WithoutProof: {
 		cause:  "A node holds a group without quorum, as `on_quorum_loss: hold` allows.",

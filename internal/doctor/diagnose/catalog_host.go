@@ -4,6 +4,14 @@ import "github.com/quorate/quorate/internal/finding"
 
 // daemonCatalog describes the findings about the daemon, and the disk, memory and clocks of its host.
 var daemonCatalog = map[finding.ID]catalogEntry{
+	finding.Boot: {
+		cause: "The systemd unit of the daemon or of the shared witness is not enabled, or keepalived is enabled and " +
+			"would run VRRP for the same VIPs.",
+		impact: "after the next reboot of the host, the cluster lacks a vote or a standby",
+		fix: "run `systemctl enable --now` for the unit that the message names. Disable keepalived, or start it " +
+			"with `-C` if only its load balancer is needed",
+		topic: "hooks.md#reboots-and-systemd",
+	},
 	finding.Capabilities: {
 		cause: "The process lacks Linux capabilities that the daemon needs.",
 		impact: "without them the daemon cannot add addresses, open raw sockets or attach the fence, so it fails " +
@@ -223,7 +231,8 @@ var interfaceCatalog = map[finding.ID]catalogEntry{
 		topic: "failover.md#lan-reachability",
 	},
 	finding.RPFilter: {
-		cause:  "Strict reverse path filtering is enabled, and the route back to clients uses another interface.",
+		cause: "Strict reverse path filtering is enabled, and the route back to clients uses another interface. With " +
+			"`vmac: true`, that includes a firewall rule such as firewalld's `IPv6_rpfilter`.",
 		impact: "the kernel drops packets that arrive on a different interface than the replies would use",
 		advice: "add an address or route on that interface, or run `sysctl -w net.ipv4.conf.all.rp_filter=2 " +
 			"net.ipv4.conf.INTERFACE.rp_filter=2`",

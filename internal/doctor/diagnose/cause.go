@@ -31,10 +31,11 @@ var mismatchTexts = map[finding.ID]struct{ message, advice string }{
 }
 
 // findMismatch looks for peers that this node rejects or is rejected by, a problem that never
-// resolves by itself. If several peers mismatch and none is healthy, this node is assumed to be the
-// misconfigured one. In a formed cluster, only unreachable members are considered.
+// resolves by itself. If no peer is healthy, this node suspects itself first if it has no state, or if
+// several peers disagree with it. In a formed cluster, only unreachable members are considered.
 func findMismatch(s nodestatus.Status) (f Finding, found bool) {
 	var id finding.ID
+	isNew := s.ClusterID == "" && !AwaitsQuorum(s)
 	healthy := 0
 	var members, names, clusters []string
 	for _, l := range s.Links {
@@ -43,6 +44,7 @@ func findMismatch(s nodestatus.Status) (f Finding, found bool) {
 		_, refused := mismatchTexts[linkID]
 		switch {
 		case s.ClusterID != "" && !member:
+		case isNew && l.Address == s.Witness && l.State == nodestatus.LinkOK: // proves nothing about the key
 		case m.Alive || l.State == nodestatus.LinkOK:
 			healthy++
 		case refused && (id == "" || id == linkID):
@@ -58,13 +60,11 @@ func findMismatch(s nodestatus.Status) (f Finding, found bool) {
 	differs := strings.Join(names, " and ")
 	from := "this node"
 	caveat := ""
-	switch {
-	case healthy > 0:
-	case len(names) > 1:
-		differs = from
-		from = names[0]
-	default: // one peer disagrees with this node, and only a third node could tell which is wrong
-		caveat = "; if this node is the misconfigured one, do the reverse"
+	if healthy == 0 && (len(names) > 1 || isNew) {
+		differs, from = from, names[0]
+	}
+	if healthy == 0 && len(names) == 1 { // only a third node could tell which is wrong
+		caveat = "; if " + from + " is the misconfigured one, do the reverse"
 	}
 	text := mismatchTexts[id]
 	if strings.Contains(text.advice, "{node}") { // other advice has no direction to reverse
@@ -271,7 +271,7 @@ func unreachableFinding(s nodestatus.Status, m nodestatus.MemberStatus) Finding 
 	case link == nodestatus.LinkClosed:
 		f.Message += ": quorate is not running on it"
 		f.Advice = fmt.Sprintf("%s on it (%s shows why it exited); if it is running, %s",
-			service.Start(), service.Log(), firewallAdvice(m.Address))
+			service.Enable(), service.Log(), firewallAdvice(m.Address))
 	case link == nodestatus.LinkHung:
 		f.Message += ": its host responds, but quorate does not"
 		f.Advice = fmt.Sprintf("%s on it; %s shows its last activity", service.Restart(), service.Log())

@@ -85,7 +85,12 @@ func TestRootCauseComesFirst(t *testing.T) {
 			"copy the key_file of this node to 10.0.0.3:7950", ""},
 		"wrong key on either side": {unformed("waiting", waitReason, "", link("2", "closed"), link("3", "other-key")),
 			finding.Outage,
-			"10.0.0.3:7950 has a different cluster key than this node", "if this node is the misconfigured one", ""},
+			"this node has a different cluster key than 10.0.0.3:7950", "if 10.0.0.3:7950 is the misconfigured one", ""},
+		"a new node that reaches only the witness": {with(unformed("waiting", waitReason, "", link("2", "other-key"),
+			link("3", "well")), func(s *nodestatus.Status) { s.Witness = "10.0.0.3:7950" }), finding.Outage,
+			"this node has a different cluster key than 10.0.0.2:7950", "copy the key_file of 10.0.0.2:7950", ""},
+		"the last member, beside a reinstalled one": {formed(false, "n2 n3", link("2", "silent"), link("3", "other-key")),
+			finding.Outage, "n3 (10.0.0.3:7950) has a different cluster key than this node", "copy the key_file of this node", ""},
 		"wrong cluster name on this node": {unformed("waiting", waitReason, "", inOtherCluster(link("2", "other-cluster")),
 			inOtherCluster(link("3", "other-cluster"))), finding.Outage, `this node uses "prod", and the peer "test"`,
 			"on this node",
@@ -105,13 +110,13 @@ func TestRootCauseComesFirst(t *testing.T) {
 			s.Members[2].Version = "1"
 		}), finding.Warning, "node n3 (10.0.0.3:7950) is joining", "wait", "remove"},
 		"a daemon is stopped": {formed(true, "n3", link("3", "closed")), finding.Warning,
-			"node n3 (10.0.0.3:7950) is unreachable: quorate is not running on it", "`systemctl start quorate`",
+			"node n3 (10.0.0.3:7950) is unreachable: quorate is not running on it", "`systemctl enable --now quorate`",
 			"remove"},
 		"a witness is stopped": {with(formed(true, "n3", link("3", "closed")), func(s *nodestatus.Status) {
 			s.Witness = "10.0.0.3:7950"
 		}),
 			finding.Warning, "node n3 (10.0.0.3:7950) is unreachable: quorate is not running on it",
-			"`systemctl start quorate-witness`", "remove"},
+			"`systemctl enable --now quorate-witness`", "remove"},
 		"a witness is gone": {with(formed(true, "n3"), func(s *nodestatus.Status) { s.Witness = "10.0.0.3:7950" }),
 			finding.Warning, "node n3 (10.0.0.3:7950) is unreachable", "docs/witness.md", "remove"},
 		"a daemon does not start": {with(formed(true, "n3", link("3", "closed")), func(s *nodestatus.Status) {

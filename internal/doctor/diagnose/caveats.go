@@ -2,9 +2,11 @@ package diagnose
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/util/mapsx"
 )
 
 // Caveats are conditions that affect a failover although lease renewals do not carry them. A node knows
@@ -21,6 +23,8 @@ type Caveats struct {
 	Unstartable []string
 	// MoreUnstartable means that Unstartable is incomplete.
 	MoreUnstartable bool
+	// Causes holds a peer's own description of each reason for which it is ineligible, by the reason's name.
+	Causes map[string]string
 }
 
 // A HostSetting is a setting that would keep clients from reaching some VIPs on a node.
@@ -61,6 +65,8 @@ func CaveatsOf(s *nodestatus.Status, m nodestatus.MemberStatus) (c Caveats) {
 	c.HasLANFault = len(m.Ineligible[string(codeLacksLAN)]) > 0
 	for _, r := range m.Findings {
 		switch {
+		case r.ID == finding.Unfit && r.IsNote():
+			mapsx.Set(&c.Causes, strings.TrimPrefix(string(r.Code), unfitCodePrefix), r.Message)
 		case r.ID == finding.PacketLoss:
 			c.Lossy = true
 		case r.ID == finding.Program:

@@ -168,7 +168,7 @@ func (f *Finding) asConsequenceOf(cause *Finding) string {
 	switch {
 	case slices.Contains(symptomCodes, f.Code) && f.Severity < finding.Outage:
 		return ""
-	case f.Code == cause.Code: // see findRepetitions
+	case f.Code == cause.Code && f.Group != "": // see findRepetitions
 		return f.Group + " is affected in the same way"
 	}
 	return cmp.Or(f.summary, f.Message)

@@ -37,7 +37,7 @@ func detailsToReport(s nodestatus.Status) (notes []nodestatus.ReportedFinding) {
 	for _, reason := range slices.Sorted(maps.Keys(byReason)) {
 		notes = append(notes, ineligibilityNote(s.NodeInterface, reason, byReason[reason]))
 	}
-	return notes
+	return append(notes, weightedFaultNotes(s)...)
 }
 
 // reportedReason returns the reason that this node's renewals give for a group with a problem.

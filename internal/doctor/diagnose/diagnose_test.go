@@ -197,16 +197,18 @@ func TestIdenticalGroupFindingsAreMerged(t *testing.T) {
 			Code:     codeUnowned,
 			Group:    "web",
 			Message:  "web: the VIP is down: no node owns it",
-			Advice:   "quorate explain web",
-			Page:     "docs/findings.md#group",
+			Advice: "check again shortly, because many groups are assigned in batches; if this persists, " +
+				"`quorate explain web` shows what the leader waits for",
+			Page: "docs/findings.md#group",
 		},
 		{
 			ID:       "group",
 			Severity: finding.Outage,
 			Code:     CodeNeverOwned,
 			Message:  "998 of 1000 groups, such as g0: the VIP is down: no owner has been assigned yet",
-			Advice:   batchedAssignmentAdvice,
-			Page:     "docs/findings.md#group",
+			Advice: "check again shortly, because many groups are assigned in batches; if this persists, " +
+				"`quorate explain g0` shows what the leader waits for",
+			Page: "docs/findings.md#group",
 		},
 	}
 	equal := func(a, b Finding) bool {
@@ -220,7 +222,7 @@ func TestIdenticalGroupFindingsAreMerged(t *testing.T) {
 	s.VIPs = s.VIPs[:2+maxUnmergedFindings]
 	if got := Findings(s); len(got) != 1+maxUnmergedFindings ||
 		got[1].Message != "g0: the VIP is down: no owner has been assigned yet" ||
-		got[1].Advice != "quorate explain g0" {
+		!strings.Contains(got[1].Advice, "`quorate explain g0`") {
 		t.Errorf("Findings(%d unowned groups) = %v, want a separate finding with its own advice for each",
 			1+maxUnmergedFindings, got)
 	}

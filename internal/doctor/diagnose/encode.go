@@ -4,11 +4,13 @@ package diagnose
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/quorate/quorate/internal/doctor"
 	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
+	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 // EncodeForStatus converts findings to their form in `quorate status --json` and on the status page.
@@ -53,7 +55,7 @@ func encodeForDoctor(f Finding) doctor.Finding {
 		out.Advice = cmp.Or(f.Advice, texts.advice)
 		out.GeneralAdvice = f.Advice == ""
 	}
-	if f.Code == codeStandbyLowered {
+	if f.isLoweredNote() {
 		out.Impact = "other nodes are preferred as the next owner"
 	}
 	return out
@@ -98,6 +100,10 @@ func encodeReported(f Finding) nodestatus.ReportedFinding {
 	}
 	r.Unstartable = f.scope.lostGroups[:min(len(f.scope.lostGroups), maxReportedNames)]
 	r.MoreUnstartable = len(f.scope.lostGroups) > maxReportedNames
+	r.OnlyStartHooks = f.ID == finding.Program && f.isForecastInput
+	if slices.Contains(lossCodes, f.Code) {
+		r.LossyPeers = slicesx.Map(f.scope.paths[:min(len(f.scope.paths), maxReportedNames)], func(p nodePair) string { return p.to })
+	}
 	if len(f.Groups) > 0 {
 		r.Group = f.Groups[0]
 	}
@@ -114,6 +120,10 @@ func decodeReported(node string, r nodestatus.ReportedFinding) (Finding, bool) {
 	f := newFinding(r.ID, severity, r.Message+" (reported by "+node+")", r.Advice).withCode(r.Code)
 	f.Subject = r.Subject
 	f.scope.lostGroups = r.Unstartable
+	f.isForecastInput = r.OnlyStartHooks
+	for _, peer := range r.LossyPeers {
+		f.scope.paths = append(f.scope.paths, nodePair{node, peer})
+	}
 	switch {
 	case r.Group == "":
 		f.Node = cmp.Or(f.Node, node)

@@ -32,7 +32,8 @@ var pathCodes = append(codesOf(finding.TCP, finding.UDP, finding.NodeSilent, fin
 	finding.SinglePath, finding.LAN, finding.Witness), nodestatus.CodeWitnessNotRegistered)
 
 // standbyFaultCodes are the codes of the faults that keep a node from taking over some groups.
-var standbyFaultCodes = append(ineligibleCodes(eligibility.Faults()...), codesOf(finding.Check, finding.Program)...)
+var standbyFaultCodes = append(ineligibleCodes(eligibility.Faults()...),
+	codeOf(finding.Check), codeStandbyLowered, codeOf(finding.Program))
 
 // hostFaultCodes are the codes of the faults of one host that the forecast takes into account.
 var hostFaultCodes = slices.Concat(standbyFaultCodes, mismatchCodes,
@@ -43,6 +44,7 @@ var hostFaultCodes = slices.Concat(standbyFaultCodes, mismatchCodes,
 func (f *Finding) isHostFault() bool { return slices.Contains(hostFaultCodes, f.Code) }
 
 var (
+	lossCodes      = codesOf(finding.PacketLoss, finding.LANLoss)
 	cutOffCodes    = ineligibleCodes(election.UnfitCutOff)
 	noCarrierCodes = ineligibleCodes(election.UnfitNoCarrier)
 	// lostLinkCodes are the codes under which a node may fail for a group because it has lost a link.
@@ -58,14 +60,20 @@ var explanations = []explanation{
 	{codes{codeNodeInterfaceDown}, slices.Concat(noCarrierCodes, cutOffCodes), dependsOnInterface},
 	{codes{codeNodeInterfaceDown}, codesOf(finding.Device), sameSubject},
 	{codes{codeNodeInterfaceDown}, codesOf(finding.NodeSilent), sameNode},
-	{codesOf(finding.Device), ineligibleCodes(election.UnfitNoDevice, election.UnfitNoCarrier), sameNode},
-	{codesOf(finding.Device), ineligibleCodes(election.UnfitNoLAN, election.UnfitCutOff), sameNode},
+	{codesOf(finding.Device),
+		ineligibleCodes(election.UnfitNoDevice, election.UnfitNoCarrier, election.UnfitNoLAN, election.UnfitCutOff), sameNode},
 	{append(codes{codeNodeInterfaceDown}, cutOffCodes...), pathCodes, isOnAllPaths},
-	{slices.Concat(codes{codeNodeInterfaceDown}, noCarrierCodes, cutOffCodes), lostLinkCodes, losesLink},
 
 	// The nodes disagree about the witness.
 	{codes{codeOtherWitness}, codesOf(finding.Witness), anySubject},
 	{codes{codeOtherWitness}, append(codesOf(finding.NodeUnable), pathCodes...), concernsPeer},
+
+	// Measured loss explains the timeouts on its path, and a lost or lossy link what depends on that link.
+	{codesOf(finding.PacketLoss), append(codesOf(finding.TCP, finding.UDP, finding.RTT, finding.Witness),
+		nodestatus.CodeWitnessNotRegistered), hasSamePaths},
+	{codesOf(finding.PacketLoss), codesOf(finding.NodeSilent, finding.NodeUnable, finding.LANLoss), isAtEndOfPath},
+	{codesOf(finding.LANLoss), codesOf(finding.SinglePath), hasSamePaths},
+	{slices.Concat(codes{codeNodeInterfaceDown}, noCarrierCodes, cutOffCodes, codesOf(finding.LANLoss)), lostLinkCodes, losesLink},
 
 	// The causes that doctor's probes find.
 	{codesOf(finding.Config, finding.KeyFile, finding.AddressGone, finding.ByHand), codesOf(finding.Daemon), sameNode},
@@ -83,25 +91,22 @@ var explanations = []explanation{
 	{codesOf(finding.Disk), codes{codeOf(finding.NodeUnable), nodestatus.CodeDiskFailed}, breaksNode},
 	{codesOf(finding.TCP), codes{codeNoLeader}, isProbedPath},
 	{codesOf(finding.LAN), ineligibleCodes(election.UnfitNoLAN), breaksPath},
-	{codesOf(finding.OtherFence, finding.ForgedMAC), codesOf(finding.Unanswered), fromNode},
+	{codesOf(finding.OtherFence, finding.ForgedMAC, finding.LANLoss), codesOf(finding.Unanswered), fromNode},
 	{codesOf(finding.NetworkPath), codesOf(finding.SinglePath), anySubject},
 	{codesOf(finding.SecondNetwork), codes{nodestatus.CodeNoSecondAddress}, sameNode},
 
 	// The causes that the status shows too.
 	{mismatchCodes, codes{CodeNoQuorum, codeNotFormed, codeOf(finding.Joining)}, anySubject},
-	{mismatchCodes, codesOf(finding.NodeSilent), sameNode},
 	{codesOf(finding.AddressGone),
 		codes{CodeNoQuorum, codeNotFormed, codeOf(finding.Joining), codeOf(finding.NodeSilent)}, anySubject},
 	{codesOf(finding.AddressesChanged), codes{CodeNoQuorum, codeNotFormed, codeNoLeader, codeOf(finding.NodeUnable),
 		nodestatus.CodeAddressNotRegistered, nodestatus.CodeNotOperational}, anySubject},
-	{codesOf(finding.AddressesChanged), codesOf(finding.NodeSilent), sameNode},
+	{append(codes{codeOf(finding.AddressesChanged), CodeNoQuorum}, mismatchCodes...), codesOf(finding.NodeSilent), sameNode},
 	{codesOf(finding.TCP, finding.NodeUnable), codesOf(finding.NodeSilent), blocksNode},
-	{codesOf(finding.TCP, finding.NodeUnable), append(codesOf(finding.Witness, finding.SinglePath, finding.PacketLoss),
+	{codesOf(finding.TCP, finding.NodeUnable), append(codesOf(finding.Witness, finding.SinglePath),
 		nodestatus.CodeWitnessNotRegistered), blocksPaths},
 	{codes{nodestatus.CodeWitnessNotRegistered}, codesOf(finding.NodeSilent), blocksNode},
-	{codes{CodeNoQuorum}, codesOf(finding.NodeSilent), sameNode},
 	{codesOf(finding.NodeSilent), codesOf(finding.Witness), isOnAllPaths},
-	{codesOf(finding.NodeSilent), codesOf(finding.DuplicateAddress), isAmongPeers},
 	{codes{CodeNoQuorum}, codes{codeVIPUnknown, codeOf(finding.NotReady)}, anySubject},
 	{codesOf(finding.AddressGone), codes{nodestatus.CodeNotOperational}, sameNode},
 	{codesOf(finding.NodeSilent, finding.NodeUnable), codes{codeOwnerNotServing}, sameNode},
@@ -113,7 +118,7 @@ var explanations = []explanation{
 	{codes{codeSuccessorMissing}, codes{codeVotersMissing}, anySubject},
 
 	// A fault of a standby leaves a group without one.
-	{codesOf(finding.NodeSilent, finding.NodeUnable), codesOf(finding.Standby), isAmongPeers},
+	{codesOf(finding.NodeSilent, finding.NodeUnable), codesOf(finding.Standby, finding.DuplicateAddress), isAmongPeers},
 	{standbyFaultCodes, codesOf(finding.Standby), isStandbyOfGroup},
 }
 

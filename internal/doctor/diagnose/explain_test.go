@@ -194,7 +194,7 @@ func TestProbeCauses(t *testing.T) {
 	} {
 		all := []Finding{tc.cause, tc.effect}
 		links := findLinks(all)
-		adjustSeverities(all, raiseHostFaults(links))
+		adjustSeverities(all, raiseCauses(links))
 		attachEffects(all, severeEnough(links, finding.Severity.ForDoctor))
 		if got := len(all[1].CausedBy) > 0; got != tc.want {
 			t.Errorf("%s %v (severity %d) explains %s %v (severity %d): %t, want %t", tc.cause.Code, tc.cause.Subject,

@@ -34,7 +34,7 @@ type Finding struct {
 	scope scope
 	// summary replaces Message below the finding's cause; it may be empty.
 	summary string
-	// isForecastInput marks a finding of the doctor whose condition the forecast has taken into account.
+	// isForecastInput marks a finding whose fault the forecast evaluates.
 	isForecastInput bool
 	// formerID is the id under which an earlier release of doctor reported the same condition. The
 	// doctor's JSON lists the finding under both ids, so that scripts for either release work.
@@ -87,7 +87,9 @@ var (
 func codeOf(id finding.ID) nodestatus.Code { return nodestatus.Code(id) }
 
 // unfitCode returns the code of the finding "unfit" for the reason that another node reports.
-func unfitCode(reason string) nodestatus.Code { return nodestatus.Code("unfit-" + reason) }
+func unfitCode(reason string) nodestatus.Code { return nodestatus.Code(unfitCodePrefix + reason) }
+
+const unfitCodePrefix = "unfit-"
 
 func newFinding(id finding.ID, s finding.Severity, msg, advice string) Finding {
 	return Finding{ID: id, Code: codeOf(id), Severity: s, Message: msg, Advice: advice, Page: findingPage(id)}

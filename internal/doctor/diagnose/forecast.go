@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/nodestatus"
@@ -32,7 +31,7 @@ func noStandbyFinding(s nodestatus.Status, v *nodestatus.VIPStatus) Finding {
 	if s.IsDown(v) {
 		message = fmt.Sprintf("no standby: no other node can take over from %s: %s", v.Owner, describeNoStandby(v))
 	}
-	f := newFinding(finding.Standby, finding.Broken, message, explainAdvice(v))
+	f := newFinding(finding.Standby, finding.Broken, message, standbyAdvice(v))
 	f.summary = "no standby: no other node can take over " + v.Name + " from " + v.Owner
 	if v.Forecast != nil && v.Forecast.IfFails.Code == nodestatus.CodeAddressTaken {
 		f.Advice = "do not drain or stop " + v.Owner + " until that address is removed from the group or from the other " +
@@ -52,38 +51,12 @@ func noStandbyFinding(s nodestatus.Status, v *nodestatus.VIPStatus) Finding {
 	return f
 }
 
-// loweredStandbyFindings notes the weighted health checks that fail on standby nodes. Weights exist to
-// rank such nodes, so the note changes no verdict.
-func loweredStandbyFindings(s nodestatus.Status, v *nodestatus.VIPStatus) []Finding {
-	if !hasLoweredStandby(*v) {
-		return nil
+// standbyAdvice says how to give a group a healthy successor.
+func standbyAdvice(v *nodestatus.VIPStatus) string {
+	if v.Forecast != nil && v.Forecast.IfFails.Advice != "" {
+		return v.Forecast.IfFails.Advice
 	}
-	message := "a weighted health check or tracked interface lowers the priority of " +
-		humanize.JoinTruncated(v.Forecast.LoweredOn)
-	if slices.Contains(v.Forecast.LoweredOn, s.Node) {
-		message += humanize.Prefixed("; failing on "+s.Node+": ", strings.Join(v.FailingWeighted, "; "))
-	}
-	return []Finding{newFinding(finding.Check, finding.Note, message, explainAdvice(v)).withCode(codeStandbyLowered)}
-}
-
-func hasLoweredStandby(v nodestatus.VIPStatus) bool {
-	return v.Forecast != nil && len(v.Forecast.LoweredOn) > 0
-}
-
-// Notes returns what the status shows although it changes no verdict.
-func Notes(s nodestatus.Status) (notes []string) {
-	if advice := DescribeLeaseAdvice(s); advice != "" {
-		notes = append(notes, advice)
-	}
-	if !slices.ContainsFunc(s.VIPs, hasLoweredStandby) {
-		return notes
-	}
-	for _, f := range findingsWithNotes(s) {
-		if f.Code == codeStandbyLowered {
-			notes = append(notes, f.Message)
-		}
-	}
-	return notes
+	return catalog[finding.Standby].advice
 }
 
 // outageIfStopped describes the served groups that go down if their owner is stopped, and that match. It
@@ -126,7 +99,18 @@ func forecastWaitReason(s nodestatus.Status) string {
 		case v.Forecast.IfStopped.Code == nodestatus.CodeAddingVIPs, v.Forecast.IfStopped.Code == nodestatus.CodeStartHook:
 			// The next owner would bring up no VIP until it has probed the added ones, or may be unable to.
 			return v.Name + ": " + v.Forecast.IfStopped.Reason
-		case v.IsServed() && !v.OwnerFailing && v.Forecast.IfStopped.Code == codeCheckFailed:
+		}
+	}
+	return harmIfStopped(s, isUnintended)
+}
+
+// harmIfStopped describes the first matching group that moves from a healthy owner to a node with a failing
+// health check if that owner is stopped. It returns "" if there is none.
+func harmIfStopped(s nodestatus.Status, match func(*nodestatus.VIPStatus) bool) string {
+	for i := range s.VIPs {
+		v := &s.VIPs[i]
+		isHealthy := v.IsServed() && !v.OwnerFailing && !slices.Contains(v.WeightedFaultOn, v.Owner)
+		if isHealthy && v.Forecast != nil && v.Forecast.IfStopped.Code == codeCheckFailed && match(v) {
 			return fmt.Sprintf("stopping %s would move %s to an unhealthy node: %s", v.Owner, v.Name, v.Forecast.IfStopped.Reason)
 		}
 	}
@@ -173,7 +157,8 @@ func (e *evaluator) checkStandbys(st nodestatus.Status) {
 // looks unhealthy just after a node has started. While the status is OK, the finding is only a warning.
 func unhealthySuccessorFinding(st nodestatus.Status, groups []string, reason string) Finding {
 	severity := finding.Broken
-	advice := "run `quorate explain " + groups[0] + "`, and `quorate status` on the standby nodes"
+	first := findGroup(st, groups[0])
+	advice := standbyAdvice(&first)
 	if len(Findings(st)) == 0 {
 		severity = finding.Warning
 		advice = "check again in five seconds; this is normal just after a start or a configuration change"
@@ -181,7 +166,7 @@ func unhealthySuccessorFinding(st nodestatus.Status, groups []string, reason str
 	message := "no healthy node can take over " + humanize.JoinTruncated(groups) + ": " + reason
 	f := newFinding(finding.Standby, severity, message, advice)
 	f.Groups = groups
-	f.scope.peers = findGroup(st, groups[0]).Forecast.IfFails.Successors
+	f.scope.peers = first.Forecast.IfFails.Successors
 	return f
 }
 

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/quorate/quorate/internal/finding"
+	"github.com/quorate/quorate/internal/initsys"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
 )
@@ -29,8 +30,27 @@ func isContested(v nodestatus.VIPStatus) bool {
 	return v.VRRP != nil && slices.ContainsFunc(v.VRRP.Routers, func(r nodestatus.RouterStatus) bool { return r.Alarm })
 }
 
-// explainAdvice refers the operator to the explanation of a group's placement.
-func explainAdvice(v *nodestatus.VIPStatus) string { return "quorate explain " + v.Name }
+// explainCommand returns the command that explains a group's placement. It is never the whole advice.
+func explainCommand(v *nodestatus.VIPStatus) string { return "`quorate explain " + v.Name + "`" }
+
+// problemAdvice says how to remove the problem of a group on this node.
+func problemAdvice(s nodestatus.Status, v *nodestatus.VIPStatus) string {
+	switch v.ProblemCode {
+	case nodestatus.CodeHeldElsewhere:
+		return "restore the network to that node, or power off its host and run `quorate remove NODE --stopped`"
+	case nodestatus.CodeNoVirtualRouter:
+		return "correct the group's `vrrp` settings, or its interface on " + s.Node
+	case nodestatus.CodeQueueTooLong:
+		return catalog[finding.Queue].advice
+	case nodestatus.CodeStartPeriod:
+		return "wait until the service has started"
+	}
+	kind := v.ProblemCode
+	if kind == nodestatus.CodeFailing {
+		kind = v.FailingCode
+	}
+	return cmp.Or(repairAdvice(kind, s.Node, v.Announce != ""), "fix the cause that "+initsys.Daemon.Log()+" shows on "+s.Node)
+}
 
 // groupFindings returns the findings for one group; their messages omit the group's name.
 // v.Problem, the group's problem on the reporting node, becomes a finding of its own unless a more
@@ -58,7 +78,7 @@ func groupFindings(s nodestatus.Status, v nodestatus.VIPStatus) []Finding {
 	}
 	out = slices.Concat(out, conflictFindings(s, &v), hookFindings(s, v), reachabilityFindings(&v))
 	if v.Problem != "" && !covered {
-		out = append(out, withRepair(problem, &v))
+		out = append(out, withFault(problem, &v))
 	}
 	out = append(out, healthCheckFindings(s, &v, problem.Severity, problem.Advice)...)
 	if lacksStandby(s, v) {
@@ -70,10 +90,12 @@ func groupFindings(s nodestatus.Status, v nodestatus.VIPStatus) []Finding {
 // groupProblemFinding returns the finding for v.Problem.
 func groupProblemFinding(s nodestatus.Status, v *nodestatus.VIPStatus) Finding {
 	severity := finding.Warning
-	advice := explainAdvice(v)
+	advice := problemAdvice(s, v)
 	switch {
 	case s.Election == nodestatus.ElectionVRRP:
-		advice = "quorate vrrp"
+		if !isFaultCode(v.ProblemCode) {
+			advice = "quorate vrrp"
+		}
 		if v.State == nodestatus.GroupFault {
 			severity = finding.Outage
 		}
@@ -86,13 +108,12 @@ func groupProblemFinding(s nodestatus.Status, v *nodestatus.VIPStatus) Finding {
 	return newFinding(finding.Group, severity, v.Problem, advice).withCode(v.ProblemCode).about(s.Node)
 }
 
-// withRepair names the node and the repair in the finding for a group's problem, if that is a fault of the node.
-func withRepair(problem Finding, v *nodestatus.VIPStatus) Finding {
+// withFault names the node in the finding for a group's problem, if that is a fault of the node.
+func withFault(problem Finding, v *nodestatus.VIPStatus) Finding {
 	if isFaultCode(problem.Code) {
 		problem.scope.failing = problem.Code
 		problem.scope.downInterface = v.DownInterface
 		problem.Message = problem.Node + " is ineligible: " + problem.Message
-		problem.Advice = cmp.Or(repairAdvice(problem.Code, problem.Node, v.Announce != ""), problem.Advice)
 		problem.summary = problem.Node + " cannot hold " + v.Name
 	}
 	return problem
@@ -125,8 +146,8 @@ func unknownStateFinding(s nodestatus.Status) Finding {
 
 // downFinding explains why a group is not served.
 func downFinding(s nodestatus.Status, v *nodestatus.VIPStatus) Finding {
-	down := func(code nodestatus.Code, reason string) Finding {
-		f := newFinding(finding.Group, finding.Outage, "the VIP is down: "+reason, explainAdvice(v))
+	down := func(code nodestatus.Code, reason, advice string) Finding {
+		f := newFinding(finding.Group, finding.Outage, "the VIP is down: "+reason, advice)
 		return f.withCode(code).about(v.Owner)
 	}
 	switch {
@@ -138,24 +159,35 @@ func downFinding(s nodestatus.Status, v *nodestatus.VIPStatus) Finding {
 		return newFinding(finding.Group, finding.Warning,
 			"the group is new, and its first owner is about to bring it up",
 			"check again in a second").withCode(CodeNewGroup)
-	case v.State == nodestatus.GroupUnowned && v.Epoch == 0:
-		return down(CodeNeverOwned, "no owner has been assigned yet")
 	case v.State == nodestatus.GroupUnowned:
-		f := down(codeUnowned, "no node owns it")
-		f.Advice += humanize.Prefixed("; ", retryAdvice(v))
-		return f
+		return down(describeUnowned(v))
 	}
-	f := down(codeOwnerNotServing, "its owner "+v.Owner+" has not brought it up")
+	f := down(codeOwnerNotServing, "its owner "+v.Owner+" has not brought it up", problemAdvice(s, v))
 	if v.Owner == s.Node {
 		f.Message += humanize.Prefixed(": ", v.Problem)
 		return f
 	}
 	f.inferred = true
-	f.Advice = fmt.Sprintf("run `quorate status` on %s for details, or `%s`", v.Owner, explainAdvice(v))
+	f.Advice = "if this persists, fix the cause that `quorate status` shows on " + v.Owner
 	if len(v.OtherRole) > 0 {
 		f.Message += ", and nodes in another role cannot take over (check " + humanize.Join(v.OtherRole) + ")"
 	}
 	return f
+}
+
+// describeUnowned returns the code, the reason and the advice for a group without an owner.
+func describeUnowned(v *nodestatus.VIPStatus) (code nodestatus.Code, reason, advice string) {
+	code, reason = codeUnowned, "no node owns it"
+	if v.Epoch == 0 {
+		code, reason = CodeNeverOwned, "no owner has been assigned yet"
+	}
+	advice = "check again shortly, because many groups are assigned in batches; if this persists, " +
+		explainCommand(v) + " shows what the leader waits for"
+	if o := v.Obstacles; o != nil {
+		reason = "no node can hold it: " + o.Reason
+		advice = o.Advice
+	}
+	return code, reason, advice + humanize.Prefixed("; ", retryAdvice(v))
 }
 
 // reachabilityFindings reports an owner that the clients cannot reach.
@@ -166,8 +198,9 @@ func reachabilityFindings(v *nodestatus.VIPStatus) (out findingList) {
 		if v.Announce != "" { // set only for BGP
 			fault = "has no BGP session to announce it"
 		}
-		out.addAbout(v.Owner, finding.NoLAN, finding.Outage, explainAdvice(v),
+		out.addAbout(v.Owner, finding.NoLAN, finding.Outage, repairAdvice(codeLacksLAN, v.Owner, v.Announce != ""),
 			"no-lan: clients cannot reach the VIP: its owner %s %s", v.Owner, fault)
+		out[0].scope.failing = codeLacksLAN
 	}
 	if len(v.Unanswered) > 0 && v.IsServed() {
 		out.addAbout(v.Owner, finding.Unanswered, finding.Outage, catalog[finding.Unanswered].advice,
@@ -196,7 +229,7 @@ func healthCheckFindings(
 	if len(v.FailingWeighted) > 0 && isOwner {
 		message := fmt.Sprintf("failing on %s, which keeps the group until a node with a higher effective priority "+
 			"can take it: %s", s.Node, strings.Join(v.FailingWeighted, "; "))
-		f := newFinding(finding.Check, finding.Warning, message, explainAdvice(v))
+		f := newFinding(finding.Check, finding.Warning, message, repairAdvice(codeCheckFailed, s.Node, false))
 		out = append(out, f.withCode(codeOwnerLowered).about(s.Node))
 	}
 	return out
@@ -210,7 +243,7 @@ func ownerFailingFinding(s nodestatus.Status, v *nodestatus.VIPStatus) Finding {
 		reasons = strings.Join(v.FailingReasons, "; ")
 	}
 	message := fmt.Sprintf("failing on %s, which holds the VIP, so clients may not be served: %s", v.Owner, reasons)
-	advice := fmt.Sprintf("repair the service on %s; `%s` shows why no other node takes over", v.Owner, explainAdvice(v))
+	advice := fmt.Sprintf("repair the service on %s; %s shows why no other node takes over", v.Owner, explainCommand(v))
 	advice += humanize.Prefixed("; ", retryAdvice(v))
 	f := newFinding(finding.Check, finding.Warning, message, advice)
 	f.inferred = v.Owner != s.Node

@@ -13,10 +13,6 @@ import (
 // once, with a count.
 const maxUnmergedFindings = 8
 
-// batchedAssignmentAdvice explains why many new groups may have no owner for a few seconds.
-const batchedAssignmentAdvice = "check again shortly: hundreds of new groups are assigned in batches, so that " +
-	"active groups are not affected"
-
 // A mergeKey is equal for the findings of different groups that may be merged into one.
 type mergeKey struct {
 	id       finding.ID
@@ -71,9 +67,6 @@ func allGroupFindings(s nodestatus.Status, total int, key func(Finding) mergeKey
 			groupsByKind[k] = nil
 			f.Message = fmt.Sprintf("%d of %d groups, such as %s: %s", n, total, group, f.Message)
 			f.summary = humanize.Prefixed(fmt.Sprintf("%d of %d groups, for example: ", n, total), f.summary)
-			if f.Code == CodeNeverOwned {
-				f.Advice = batchedAssignmentAdvice
-			}
 		default:
 			f.Group = group
 			f.Message = group + ": " + f.Message

@@ -101,3 +101,25 @@ func withDownGroups(s nodestatus.Status, m nodestatus.MemberStatus, f Finding) F
 	}
 	return f
 }
+
+// UnhealthyNodes returns the names of the members on which a health check or tracked interface is known to have
+// a fault, sorted by name.
+func UnhealthyNodes(s nodestatus.Status) (names []string) {
+	for _, m := range s.Members {
+		if len(m.Ineligible[string(codeCheckFailed)]) > 0 {
+			names = append(names, m.Name)
+		}
+	}
+	for i := range s.VIPs {
+		v := &s.VIPs[i]
+		names = append(names, v.WeightedFaultOn...)
+		if v.OwnerFailing {
+			names = append(names, v.Owner)
+		}
+		if reportedReason(v) == codeCheckFailed && !isStarting(s) {
+			names = append(names, s.Node)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}

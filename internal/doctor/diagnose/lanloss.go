@@ -2,6 +2,7 @@ package diagnose
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/nodestatus"
@@ -12,7 +13,13 @@ import (
 // has one such finding at most, because one bad cable can affect hundreds of VLANs.
 func lanLossFindings(s nodestatus.Status) (out findingList) {
 	var lossy []string
+	var paths []nodePair
 	for _, l := range s.LANLoss {
+		for _, peer := range l.Peers {
+			if path := (nodePair{s.Node, peer}); !slices.Contains(paths, path) {
+				paths = append(paths, path)
+			}
+		}
 		direction := "to and from"
 		switch {
 		case l.LossIn == 0:
@@ -26,6 +33,7 @@ func lanLossFindings(s nodestatus.Status) (out findingList) {
 	if len(lossy) > 0 {
 		out.addAbout(s.Node, finding.LANLoss, finding.Warning, catalog[finding.LANLoss].advice,
 			"node %s has packet loss on the VIPs' LAN: %s", s.Node, humanize.JoinTruncated(lossy))
+		out[0].scope.paths = paths
 	}
 	return out
 }

@@ -8,22 +8,30 @@ import (
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
-// The doctor says that a failover would break only if the forecast says so too, or if the finding comes from
-// a test that the forecast does not know.
+// If the forecast is healthy, doctor does not say that a failover would break because of a fault that the forecast
+// has evaluated, or that is confined to a spare node: one that is neither an owner nor a successor.
 
-// takeoverIDs are the findings that matter to a failover only if their node gets the group.
-var takeoverIDs = append([]finding.ID{finding.Device, finding.HostMismatch, finding.Program, finding.Route},
+// takeoverIDs are the findings that matter to a failover only if their node gets the group. Any other fault may
+// also cost the node its vote.
+var takeoverIDs = append([]finding.ID{finding.Device, finding.ForgedMAC, finding.GARP, finding.HostMismatch, finding.LAN,
+	finding.NA, finding.OtherFence, finding.Program, finding.Route},
 	slicesx.Difference(settingIDs, []finding.ID{finding.SourceNAT})...)
+
+// twoOwnerIDs are the findings that could allow two hosts to hold a VIP, whichever node they are about.
+var twoOwnerIDs = []finding.ID{finding.ByHand, finding.Capabilities, finding.ClockRate, finding.DuplicateAddress,
+	finding.Fence, finding.Multicast, finding.PacketPriority, finding.Protocol112, finding.Queue, finding.TimeNamespace,
+	finding.VRIDCollision, finding.VRRPDiffers}
 
 // An outlook combines the forecasts of all groups.
 type outlook struct {
 	fails, isUnknown bool
-	needed           map[string]bool   // the owners and their successors
+	needed           map[string]bool // the owners and their successors
+	voters           []nodestatus.MemberStatus
 	explained        map[*Finding]bool // the findings that are linked to an input of the forecast
 }
 
 func outlookOf(st nodestatus.Status, links []link) outlook {
-	o := outlook{fails: len(st.VIPs) == 0, needed: map[string]bool{}, explained: map[*Finding]bool{}}
+	o := outlook{fails: len(st.VIPs) == 0, needed: map[string]bool{}, voters: st.AllVoters(), explained: map[*Finding]bool{}}
 	for _, v := range st.VIPs {
 		if !v.IsServed() || v.Forecast == nil {
 			return outlook{fails: true}
@@ -60,8 +68,37 @@ func (o outlook) evaluates(f *Finding) bool { return f.isForecastInput || o.expl
 
 // worksDespite reports whether the forecast shows that a failover works despite f.
 func (o outlook) worksDespite(f *Finding) bool {
-	isOnSpareNode := f.Node != "" && !o.needed[f.Node] && slices.Contains(takeoverIDs, f.ID)
-	return !o.fails && !o.isUnknown && (o.evaluates(f) || isOnSpareNode)
+	return o.isHealthy() && (o.evaluates(f) || o.spareNodeOf(f) != "")
+}
+
+func (o outlook) isHealthy() bool { return !o.fails && !o.isUnknown }
+
+// spareNodeOf returns the spare node to which the fault behind f is confined, or "".
+func (o outlook) spareNodeOf(f *Finding) string {
+	isOnLAN := f.ID == finding.MTU && f.Interface != "" // and not between the node ports
+	mayCostVote := !isOnLAN && !slices.Contains(takeoverIDs, f.ID)
+	node, _ := slicesx.Find([]string{f.To, f.Node}, func(node string) bool {
+		return node != "" && !o.needed[node] && !(mayCostVote && o.needsVoteOf(node))
+	})
+	return node
+}
+
+// needsVoteOf reports whether the cluster would not survive the loss of an owner without the node's vote.
+func (o outlook) needsVoteOf(node string) bool { return FaultTolerance(withFailed(o.voters, node)) < 1 }
+
+// linkSpareNodeFaults links the warnings about a fault of a spare node to the first of them. The failed tests of
+// its paths are one fault, and so are the findings with one ID. It skips those that the known links explain.
+func (o outlook) linkSpareNodeFaults(all []Finding, known []link) []link {
+	return linkToFirst(all, known, func(f *Finding) (key mergeKey, ok bool) {
+		if f.Severity != finding.Warning || !o.isHealthy() || slices.Contains(twoOwnerIDs, f.ID) {
+			return key, false
+		}
+		key.subject.Node = o.spareNodeOf(f)
+		if f.To == "" {
+			key.id = f.ID
+		}
+		return key, key.subject.Node != ""
+	})
 }
 
 // isUncertain reports whether there are broken findings, and the forecast has evaluated all of them without

@@ -238,16 +238,17 @@ func BlockingSettings(f *doctor.Facts) []nodestatus.SettingStatus {
 // and adds a finding for it. If addresses is empty, the setting instead keeps clients from learning
 // the VIPs' new location after a failover.
 func (e hostEvaluator) addBlockingSetting(id finding.ID, addresses []string, format string, args ...any) {
-	e.addHostFinding(finding.Broken, id, format, args...)
-	for _, a := range addresses {
+	e.addSetting(nodestatus.SettingStatus{ID: id, Addresses: addresses, Description: fmt.Sprintf(format, args...)})
+}
+
+// addSetting is like addBlockingSetting for a setting that may have a hint of its own.
+func (e hostEvaluator) addSetting(s nodestatus.SettingStatus) {
+	e.addAdvisedFinding(finding.Broken, s.ID, nodestatus.Subject{Node: e.Name, Interface: e.iface}, s.Description, s.Hint)
+	for _, a := range s.Addresses {
 		e.blocked[nodeVIP{e.Name, a}] = true
 	}
-	e.settings = append(e.settings, nodestatus.SettingStatus{
-		ID:          id,
-		Addresses:   addresses,
-		Description: fmt.Sprintf(format, args...),
-		Hint:        catalog[id].advice,
-	})
+	s.Hint = cmp.Or(s.Hint, catalog[s.ID].advice)
+	e.settings = append(e.settings, s)
 }
 
 // checkInterface checks the state, queues and sysctls of a VIP interface.
@@ -289,6 +290,7 @@ func (e hostEvaluator) checkInterface(d doctor.Interface) {
 		e.addBlockingSetting(finding.ReturnPath, d.Misrouted, "%s instead of being sent on %s, which affects %s",
 			d.ReturnPath, d.Name, humanize.JoinTruncated(d.Misrouted))
 	}
+	e.checkFirewall(d)
 	e.checkRelay(d)
 	if e.Host.Fence.Mode != "" && d.QueueDelayMS > allowedQueueDelayMS {
 		e.addHostFinding(finding.Warning, finding.Queue,
@@ -310,6 +312,22 @@ func (e hostEvaluator) checkMisplacedVIPs(d doctor.Interface) {
 			"takeovers of %s are announced on %s, but the subnet %s is on %s",
 			humanize.JoinTruncated(m.VIPs), d.Name, m.Subnet, m.Interface)
 	}
+}
+
+// checkFirewall reports a reverse path filter in the firewall that blocks VIPs with a virtual MAC address.
+func (e hostEvaluator) checkFirewall(d doctor.Interface) {
+	if len(d.Firewalled) == 0 {
+		return
+	}
+	e.addSetting(nodestatus.SettingStatus{
+		ID:        finding.RPFilter,
+		Addresses: d.Firewalled,
+		Description: fmt.Sprintf("a strict reverse path filter in the nftables chain %s, such as firewalld's IPv6_rpfilter, "+
+			"drops the packets for %s, which arrive on a virtual MAC interface instead of %s",
+			d.FirewallChain, humanize.JoinTruncated(d.Firewalled), d.Name),
+		Hint: "set IPv6_rpfilter=loose (older versions have only no) in /etc/firewalld/firewalld.conf and restart firewalld, " +
+			"or remove `iif` from the fib rule, or set vmac: false",
+	})
 }
 
 // checkRelay checks whether connections through a VIP interface can be kept when a group moves.

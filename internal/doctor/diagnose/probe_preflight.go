@@ -31,7 +31,7 @@ func (e hostEvaluator) checkPreflight() {
 		if !known[found.ID] {
 			e.addPreflightFinding(e.Name, found)
 		}
-		if found.Severity != finding.Note || found.ID == finding.Unknown {
+		if found.Severity != finding.Note && found.ID != finding.Boot || found.ID == finding.Unknown {
 			e.refuted[finding.Config] = true
 		}
 	}
@@ -48,7 +48,7 @@ func (e hostEvaluator) mergeHookPrograms() {
 	for i := range e.findings {
 		if f := &e.findings[i]; f.Code == fromStatus.Code && f.Node == e.Name && f.Severity > finding.Note {
 			f.scope.lostGroups = fromStatus.scope.lostGroups
-			f.isForecastInput = true
+			f.isForecastInput = fromStatus.isForecastInput
 			isListed = true
 		}
 	}

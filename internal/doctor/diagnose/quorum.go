@@ -4,6 +4,8 @@ import (
 	"slices"
 
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/util/humanize"
+	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 // IsWorkingVoter reports whether m is a fully functional voter: it is reachable, can write to disk,
@@ -63,4 +65,17 @@ func FaultTolerance(members []nodestatus.MemberStatus) int {
 		}
 	}
 	return -1
+}
+
+// DescribeTolerance completes a sentence about a cluster, given a positive result of FaultTolerance.
+func DescribeTolerance(failures int) string {
+	return "tolerates " + humanize.Count(failures, "failure")
+}
+
+// withFailed returns a copy of members in which the named node is down.
+func withFailed(members []nodestatus.MemberStatus, node string) []nodestatus.MemberStatus {
+	return slicesx.Map(members, func(m nodestatus.MemberStatus) nodestatus.MemberStatus {
+		m.Alive = m.Alive && m.Name != node
+		return m
+	})
 }

@@ -84,13 +84,25 @@ func isOnAllPaths(cause, effect *Finding) bool {
 	return cause.To == "" && allHave(effect.failedPaths(), cause.Node)
 }
 
-// hasSamePaths reports whether the effect is only about pairs of nodes that the cause lists as cut.
+// hasSamePaths reports whether the effect is only about pairs of nodes that the cause lists.
 func hasSamePaths(cause, effect *Finding) bool {
 	isOther := func(p nodePair) bool {
 		return !slices.Contains(cause.scope.paths, p) && !slices.Contains(cause.scope.paths, nodePair{p.to, p.from})
 	}
 	paths := effect.failedPaths()
 	return len(paths) > 0 && !slices.ContainsFunc(paths, isOther)
+}
+
+// isAtEndOfPath reports whether the effect is that a node at the end of one of the cause's paths loses packets or
+// contact. A node that cannot vote because of its disk has no culprit.
+func isAtEndOfPath(cause, effect *Finding) bool {
+	if effect.ID == finding.NodeUnable && effect.scope.culprit == "" {
+		return false
+	}
+	isAffected := func(node string) bool {
+		return node == effect.Node || node == effect.To || allHave(effect.scope.paths, node)
+	}
+	return slices.ContainsFunc(cause.scope.paths, func(p nodePair) bool { return isAffected(p.from) || isAffected(p.to) })
 }
 
 // blocksNode reports whether the cause keeps packets from the effect's node.

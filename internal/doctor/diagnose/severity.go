@@ -22,19 +22,27 @@ func adjustSeverities(all []Finding, rules ...severityRule) {
 	}
 }
 
-// raiseHostFaults makes the fault of a host Broken if it explains a finding that is.
-func raiseHostFaults(links []link) severityRule {
+// raiseCauses gives a warning the severity of its worst effect, so that it can be shown in place of that effect.
+// The fault of a host is raised only to Broken, because an outage has a finding that names the VIPs. Packet loss
+// is raised to an outage too, because the timeouts that it causes would point to a filter.
+func raiseCauses(links []link) severityRule {
 	effects := map[*Finding][]*Finding{}
 	for _, l := range links {
 		effects[l.cause] = append(effects[l.cause], l.effect)
 	}
 	var rule severityRule
-	isBroken := func(f *Finding) bool { return rule(f) == finding.Broken }
 	rule = func(f *Finding) finding.Severity {
-		if f.Severity == finding.Warning && f.isHostFault() && slices.ContainsFunc(effects[f], isBroken) {
-			return finding.Broken
+		isLoss := slices.Contains(lossCodes, f.Code)
+		if f.Severity != finding.Warning || !isLoss && !f.isHostFault() {
+			return f.Severity
 		}
-		return f.Severity
+		raised := f.Severity
+		for _, effect := range effects[f] {
+			if s := rule(effect); s == finding.Broken || s == finding.Outage && isLoss {
+				raised = max(raised, s)
+			}
+		}
+		return raised
 	}
 	return rule
 }
@@ -61,9 +69,9 @@ func (e *evaluator) lowerInMigration(f *Finding) finding.Severity {
 	return f.Severity
 }
 
-// lowerHarmless makes a Broken finding a warning if a failover works despite it.
+// lowerHarmless makes a Broken finding a warning if a failover works despite it, and never one that could allow two owners.
 func (o outlook) lowerHarmless(f *Finding) finding.Severity {
-	if f.Severity == finding.Broken && o.worksDespite(f) {
+	if f.Severity == finding.Broken && !slices.Contains(twoOwnerIDs, f.ID) && o.worksDespite(f) {
 		return finding.Warning
 	}
 	return f.Severity

@@ -9,11 +9,11 @@ import (
 	"github.com/quorate/quorate/internal/util/humanize"
 )
 
-// StopWarning returns a warning if stopping the named node would cost the cluster its quorum or take a
-// served group down, and "" otherwise.
+// StopWarning returns a warning if stopping the named node would cost the cluster its quorum, or take a
+// served group down or to an unhealthy node, and "" otherwise.
 func StopWarning(s nodestatus.Status, node string) string {
 	isOwned := func(v *nodestatus.VIPStatus) bool { return v.Owner == node }
-	return cmp.Or(quorumWarning(s, node), outageIfStopped(s, isOwned))
+	return cmp.Or(quorumWarning(s, node), outageIfStopped(s, isOwned), harmIfStopped(s, isOwned))
 }
 
 func quorumWarning(s nodestatus.Status, node string) string {
@@ -22,8 +22,7 @@ func quorumWarning(s nodestatus.Status, node string) string {
 	if i < 0 || !members[i].Alive {
 		return ""
 	}
-	members[i].Alive = false
-	if FaultTolerance(members) >= 0 {
+	if FaultTolerance(withFailed(members, node)) >= 0 {
 		return ""
 	}
 	var missing []string

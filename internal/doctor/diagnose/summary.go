@@ -41,18 +41,18 @@ func Summarize(s nodestatus.Status, all []Finding) Summary {
 		out.Message = "all VIPs are up"
 	}
 	out.Headline = cmp.Or(out.Headline, out.Message)
-	out.Basis = describeView(s, describeRemainingLease(s))
-	out.SteadyBasis = describeView(s, "")
+	out.Basis = describeView(s, out.Verdict, describeRemainingLease(s))
+	out.SteadyBasis = describeView(s, out.Verdict, "")
 	return out
 }
 
 // describeView says from where the cluster is seen, and on what basis. leaseDetail follows the lease.
-func describeView(s nodestatus.Status, leaseDetail string) string {
+func describeView(s nodestatus.Status, verdict finding.Severity, leaseDetail string) string {
 	if s.Election == nodestatus.ElectionVRRP {
 		return s.Node + ", a standalone VRRP router: " + NoSingleOwner
 	}
 	cluster := cmp.Or(humanize.Prefixed("cluster ", s.Cluster), "no cluster")
-	basis := describeBasis(s) + leaseDetail + humanize.Prefixed("; leader ", s.Leader)
+	basis := describeBasis(s, verdict) + leaseDetail + humanize.Prefixed("; leader ", s.Leader)
 	return fmt.Sprintf("%s, seen from %s: %s", cluster, s.Node, basis)
 }
 
@@ -64,14 +64,15 @@ func WithID(message string, id finding.ID) string { return message + " [" + stri
 func DescribeFence(kind, attached string) string { return kind + humanize.Parenthesize(attached) }
 
 // describeBasis lists the facts on which the single-owner guarantee currently depends.
-func describeBasis(s nodestatus.Status) string {
+func describeBasis(s nodestatus.Status, verdict finding.Severity) string {
 	voters, reachable := s.VoterCounts()
 	out := fmt.Sprintf("%d of %s reachable", reachable, humanize.Count(voters, "voter"))
 	switch tolerance := FaultTolerance(s.AllVoters()); {
 	case voters == 0:
 		out = "no voters known"
+	case tolerance > 0 && verdict >= finding.Outage: // true of the votes, but misleading beneath an outage
 	case tolerance > 0:
-		out += fmt.Sprintf(", tolerates %s", humanize.Count(tolerance, "failure"))
+		out += ", " + DescribeTolerance(tolerance)
 	case reachable > voters/2:
 		out += ", no fault tolerance"
 	}

@@ -71,7 +71,7 @@ func TestOutageFromStatus(t *testing.T) {
 	r.logger.Update(r.now, r.status)
 	r.logger.Update(r.now.Add(2*time.Second), r.status)
 	r.want("web has no owner", `level=ERROR msg="finding began" id=group code=unowned grade=outage group=web `+
-		`what="web: the VIP is down: no node owns it" do="quorate explain web"`)
+		`what="web: the VIP is down: no node owns it" do="check again shortly`)
 }
 
 func TestChangeOfSeverity(t *testing.T) {

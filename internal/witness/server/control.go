@@ -17,6 +17,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/token"
+	"github.com/quorate/quorate/internal/unitfile"
 )
 
 // fileControl is the name of the Unix socket through which local commands reach the running
@@ -68,6 +69,9 @@ func (s *Server) listenControl(ctx context.Context) func() error {
 	mux.HandleFunc("GET /v1/clusters", s.handleList)
 	mux.HandleFunc("GET /v1/disk-problem", func(out http.ResponseWriter, _ *http.Request) {
 		writeJSONResponse(out, s.store.diskProblem(), nil)
+	})
+	mux.HandleFunc("GET /v1/unit", func(out http.ResponseWriter, _ *http.Request) {
+		writeJSONResponse(out, unitfile.Own(), nil)
 	})
 	mux.HandleFunc("DELETE /v1/clusters/{which}", func(out http.ResponseWriter, req *http.Request) {
 		c, err := s.forgetByName(req.PathValue("which"), req.FormValue("force") == "true")

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/api"
+	"github.com/quorate/quorate/internal/unitfile"
 )
 
 // A State says whether a witness is running, as far as a local command can tell.
@@ -30,6 +32,8 @@ type Status struct {
 	Address string `json:"address,omitempty"` // the host and port at which clusters reach the witness
 	// Why the witness cannot store its votes, or may soon be unable to.
 	DiskProblem string `json:"disk_problem,omitempty"`
+	// The systemd unit that must be enabled, because the running witness would not start after a reboot.
+	DisabledUnit string `json:"disabled_unit,omitempty"`
 	// The registered clusters, unreachable ones first; absent unless the witness is running.
 	Clusters []Cluster `json:"clusters,omitzero"`
 }
@@ -71,8 +75,12 @@ func Inspect(ctx context.Context, dir string) *Status {
 	default:
 		st.State = StateRunning
 		st.Clusters = clusters
-		// Ignore the error, because a witness of an earlier release lacks this route.
+		// Ignore the errors, because a witness of an earlier release lacks these routes.
 		st.DiskProblem, _ = api.Request[string](ctx, socket, http.MethodGet, "/v1/disk-problem")
+		unit, _ := api.Request[string](ctx, socket, http.MethodGet, "/v1/unit")
+		if unit = cmp.Or(unit, unitfile.Witness); unitfile.IsDisabled(os.DirFS("/"), unit) {
+			st.DisabledUnit = unit
+		}
 	}
 	return st
 }

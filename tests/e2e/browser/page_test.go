@@ -319,6 +319,8 @@ func TestFailingCheckNamesItsNode(t *testing.T) {
 	defer stopServer()
 	until(t, b, `[...document.querySelectorAll('#groups p')].map((p) => p.textContent).join('|') == `+
 		`'On n1: check postgres: connection refused|On n3: a health check is failing'`)
+	until(t, b, `[...document.querySelectorAll('#nodes li')].map((li) => li.textContent.includes('unhealthy')).join() == `+
+		`'false,false,true'`)
 }
 
 // TestOutageWithUnknownStart checks that the timeline does not show a group as owned before an

@@ -25,6 +25,14 @@ type fault struct {
 	// keepsContact means that all running nodes still reach each other, so the cluster must become
 	// idle.
 	keepsContact bool
+	// isErratic means that the figures and the consequences differ from one moment to the next, so that neither
+	// the output nor the doctor's verdict is fixed.
+	isErratic bool
+	// unknownToForecast means that the fault breaks a failover although the forecast is healthy.
+	unknownToForecast bool
+	// history is a regular expression that `quorate events` must match once the fault of an owner is over. It is
+	// empty if the group does not move, or the owner cannot tell why.
+	history string
 }
 
 var faults = []fault{
@@ -33,11 +41,14 @@ var faults = []fault{
 	{name: "daemon-stopped", inject: (*host).stop, repair: (*host).start,
 		cause: "not running|is the daemon running", fix: "start", keepsContact: true},
 	{name: "cable-pulled", inject: func(h *host) { h.must(h.Unplug()) }, repair: func(h *host) { h.must(h.Replug()) },
-		cause: "eth0 .*no carrier", fix: "cable", mayLookDead: true},
+		cause: "eth0 .*no carrier", fix: "cable", mayLookDead: true, history: "n1 had released the group: .*no carrier"},
 	{name: "wrong-vlan", inject: func(h *host) { h.must(h.Isolate()) }, repair: func(h *host) { h.must(h.ClearLoss()) },
-		cause: "cut.off", fix: "VLAN", mayLookDead: true},
+		cause: "cut.off", fix: "VLAN", mayLookDead: true, history: "n1 (could not reach a|had released .*reaches no) majority|no-lan"},
+	{name: "partial-loss", nodesOnly: true,
+		inject: func(h *host) { h.must(h.SetLoss(30)) }, repair: func(h *host) { h.must(h.ClearLoss()) },
+		cause: "packet loss", fix: "switch port", isErratic: true},
 	{name: "interface-renamed", nodesOnly: true, inject: rename("eth0", "ens3"), repair: rename("ens3", "eth0"),
-		cause: "eth0: no such interface", fix: "rename"},
+		cause: "eth0: no such interface", fix: "rename", history: "n1 had released the group: .*interface"},
 	{name: "firewall-tcp", inject: closePort("tcp"), repair: openPort,
 		cause: "TCP .*is blocked", fix: "allow TCP on port 7950"},
 	{name: "firewall-udp", inject: closePort("udp"), repair: openPort,
@@ -45,9 +56,9 @@ var faults = []fault{
 	{name: "firewall-both", inject: closePort("{ tcp, udp }"), repair: openPort,
 		cause: "UDP .*blocked|not over UDP", fix: "allows? TCP and UDP on port 7950"},
 	{name: "service-dead", nodesOnly: true, inject: (*host).stopService, repair: (*host).startService,
-		cause: "proxy.*connection refused", fix: "repair the service", keepsContact: true},
+		cause: "proxy.*connection refused", fix: "repair the service", keepsContact: true, history: "check-failed: check proxy"},
 	{name: "notify-not-executable", nodesOnly: true, inject: chmodHook(0o644), repair: chmodHook(0o755),
-		cause: "bin/start.* not executable", fix: "chmod", keepsContact: true},
+		cause: "bin/start.* not executable", fix: "chmod", keepsContact: true, unknownToForecast: true},
 	{name: "start-hook-not-executable", nodesOnly: true, prepare: func(h *host) { h.site.startHook = "before_active" },
 		inject: chmodHook(0o644), repair: chmodHook(0o755),
 		cause: "bin/start.* not executable", fix: "chmod", keepsContact: true},

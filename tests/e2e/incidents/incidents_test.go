@@ -70,14 +70,34 @@ func (in incident) run(t *testing.T) {
 		time.Sleep(settleTime)
 	}
 	s.await("every node names the fault", func() string { return in.fault.misdiagnosis(culprit) })
-	s.wantTranscript(filepath.Join("testdata", in.name()+".txt"))
-	log := culprit.peer().watchLog()
-	s.await("doctor agrees with the forecast", culprit.peer().doctorContradiction)
-	if in.fault.keepsContact {
-		log.awaitIdle(idleTime)
+	if !in.fault.isErratic {
+		in.checkSteadyState(culprit)
 	}
 	in.fault.repair(culprit)
 	s.awaitOK()
+	if in.role == "owner" && in.fault.history != "" {
+		s.await("the history names the cause", func() string { return culprit.peer().historyWithout(in.fault.history) })
+	}
+}
+
+// checkSteadyState checks the output of `quorate status` and `quorate doctor` once the cluster has settled.
+func (in incident) checkSteadyState(culprit *host) {
+	s := culprit.site
+	s.wantTranscript(filepath.Join("testdata", in.name()+".txt"))
+	log := culprit.peer().watchLog()
+	s.await("doctor agrees with the forecast", func() string { return culprit.peer().doctorContradiction(in.fault) })
+	if in.fault.keepsContact {
+		log.awaitIdle(idleTime)
+	}
+}
+
+// historyWithout returns the output of `quorate events` on h unless that matches the regular expression.
+func (h *host) historyWithout(pattern string) string {
+	events, err := h.run("events")
+	if regexp.MustCompile(pattern).Match(events) {
+		return ""
+	}
+	return fmt.Sprintf("%s(error %v), want a match for %q", events, err, pattern)
 }
 
 func (s *site) wantTranscript(file string) {
@@ -136,7 +156,7 @@ func (f fault) judge(found reportedFinding, viewer, culprit *host) string {
 
 // doctorContradiction returns how the doctor contradicts the status on h, or "". The status knows every fault
 // of the table, so none needs a test that only the doctor makes.
-func (h *host) doctorContradiction() string {
+func (h *host) doctorContradiction(f fault) string {
 	var r doctor.Report
 	h.decode(&r, "doctor", "--time", doctor.MinProbeDuration.String())
 	problems := slices.DeleteFunc(r.Findings, func(f doctor.Finding) bool { return f.Severity < finding.Warning })
@@ -146,34 +166,70 @@ func (h *host) doctorContradiction() string {
 	}
 	result := forecast.IfFails.Result
 	wouldBreak := r.Broken > 0 && !r.Uncertain
-	if want := result == nodestatus.ResultDown || result == nodestatus.ResultUnhealthy; wouldBreak != want {
+	want := result == nodestatus.ResultDown || result == nodestatus.ResultUnhealthy || f.unknownToForecast
+	if wouldBreak != want {
 		return fmt.Sprintf("doctor on %s says that a failover would break: %t, but the forecast is %s; findings: %+v",
 			h.Name, wouldBreak, result, problems)
 	}
 	return ""
 }
 
-// TestServiceDeadEverywhere checks that a cluster whose group has no owner becomes idle, so that no
-// elections push the incident out of the history.
-func TestServiceDeadEverywhere(t *testing.T) {
+// outages lists what may keep the standbys from a group whose service has died on the owner.
+var outages = []struct {
+	name           string
+	inject, repair func(standby *host)
+	cause, fix     string // regular expressions for the first finding
+}{
+	{"service-dead-everywhere", (*host).stopService, (*host).startService,
+		"n1 fails .*proxy.*n2 fails .*proxy", "^repair the service on n1 and n2"},
+	{"forgotten-drain", func(h *host) { h.mustRun("drain", h.Name) }, func(h *host) { h.mustRun("undrain", h.Name) },
+		"n1 fails .*proxy.*n2 is drained", "quorate undrain n2.*repair the service on n1"},
+}
+
+// TestGroupWithoutOwner checks that the outage names what is wrong with each node, and that the cluster becomes
+// idle, so that no elections push the incident out of the history.
+func TestGroupWithoutOwner(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	for _, sh := range shapes {
-		t.Run(sh.name, func(t *testing.T) {
-			t.Parallel()
-			s := newSite(t, sh)
-			s.form()
-			for _, h := range s.hosts {
-				h.stopService()
-			}
-			s.await("the group has no owner", func() string { return s.hosts[0].status().VIPs[0].Owner })
-			s.hosts[0].watchLog().awaitIdle(idleTime)
-			for _, h := range s.hosts {
-				h.startService()
-			}
-			s.awaitOK()
-		})
+		for _, o := range outages {
+			name := sh.name + "/" + o.name
+			t.Run(name, func(t *testing.T) {
+				t.Parallel()
+				s := newSite(t, sh)
+				s.form()
+				for _, h := range s.hosts[1:] {
+					o.inject(h)
+				}
+				s.hosts[0].stopService()
+				if *update {
+					time.Sleep(settleTime)
+				}
+				s.await("every node names the causes", func() string { return s.misdiagnosedOutage(o.cause, o.fix) })
+				s.wantTranscript(filepath.Join("testdata", name+".txt"))
+				s.hosts[0].watchLog().awaitIdle(idleTime)
+				s.hosts[0].startService()
+				for _, h := range s.hosts[1:] {
+					o.repair(h)
+				}
+				s.awaitOK()
+			})
+		}
 	}
+}
+
+// misdiagnosedOutage returns the findings of a node whose first one is not an outage with the given cause and fix,
+// or "".
+func (s *site) misdiagnosedOutage(cause, fix string) string {
+	for _, h := range s.hosts {
+		r := h.status()
+		if r.Verdict != "outage" || !regexp.MustCompile(cause).MatchString(r.Findings[0].Message) ||
+			!regexp.MustCompile(fix).MatchString(r.Findings[0].Advice) {
+			return fmt.Sprintf("%s reports %+v, want an outage that matches %q, with a fix that matches %q",
+				h.Name, r.Findings, cause, fix)
+		}
+	}
+	return ""
 }
 
 // TestIndependentFaults checks that one fault does not hide another, even on the same host.

@@ -38,7 +38,7 @@ func (e *groupEnv) comparableChecks() iter.Seq2[election.CheckSet, *fsm.Check] {
 	return func(yield func(election.CheckSet, *fsm.Check) bool) {
 		for i, name := range e.def.Checks {
 			def := e.groups.healthChecks.defs[name]
-			if def == nil || def.OwnerOnly || def.SelectsRole {
+			if def == nil || def.OwnerOnly || def.RequiresRole() {
 				continue
 			}
 			if !yield(election.CheckAt(i), def) {

@@ -58,7 +58,7 @@ func (h *groupHealth) status() (out healthSummary) {
 		switch w := def.Weight; {
 		case def.OwnerOnly:
 			h.ownerChecks.addStatus(&out, def)
-		case known && !r.Pass && def.SelectsRole:
+		case known && !r.Pass && def.RequiresRole():
 			out.failing = append(out.failing, checkFailure(r))
 			out.failingNames = append(out.failingNames, "check "+name)
 			out.otherRole = append(out.otherRole, name)
@@ -159,6 +159,6 @@ func (h *groupHealth) mayHaveOtherRole() bool {
 	checks := &h.groups.healthChecks
 	return h.shared.Self.Role != fsm.Witness && slices.ContainsFunc(h.def.Checks, func(name string) bool {
 		def := checks.defs[name]
-		return def != nil && def.SelectsRole && !checks.results[name].Pass
+		return def != nil && def.RequiresRole() && !checks.results[name].Pass
 	})
 }

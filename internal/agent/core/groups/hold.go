@@ -5,6 +5,7 @@ import (
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/agent/core/history"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/vipctl"
 )
@@ -24,7 +25,7 @@ func (g *group) shouldHold() (string, bool) {
 	case !g.groups.isCleanupDone():
 		return "starting", false
 	case g.lifecycle.isStale() && !g.isAwaitingNextOwner():
-		return "stale", false
+		return history.ReasonStale, false
 	case g.shared.ReleasingAll:
 		return "shutdown", false
 	case g.backoff.blocksStart():

@@ -6,8 +6,11 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 )
 
-// ReasonLeaseExpired is the reason reported when a group is closed because its lease has expired.
-const ReasonLeaseExpired = "lease-expired"
+// Reasons for which a group is closed without a fault of this host.
+const (
+	ReasonLeaseExpired = "lease-expired"
+	ReasonStale        = "stale" // a voter knows a newer assignment
+)
 
 // A lapse records that the leader took a group from this node because the node was lost, until the
 // node has reported the cause to the event history.

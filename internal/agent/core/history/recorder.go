@@ -29,6 +29,7 @@ type Recorder struct {
 	timings timingQueue
 	hooks   hookReporter
 	health  healthRecorder
+	weights weightReporter
 	outbox  outbox
 }
 
@@ -50,8 +51,9 @@ func New(s *core.NodeState, links Links) *Recorder {
 		health:     healthRecorder{shared: s, checks: map[string]*observedCheck{}},
 		timings:    timingQueue{shared: s},
 		hooks:      hookReporter{shared: s},
+		weights:    weightReporter{shared: s},
 	}
-	r.outbox.streams = []stream{&r.hooks, &r.timings, &r.health}
+	r.outbox.streams = []stream{&r.hooks, &r.timings, &r.health, &r.weights}
 	return r
 }
 

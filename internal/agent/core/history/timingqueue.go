@@ -28,7 +28,7 @@ type timingQueue struct {
 }
 
 // AddTimings adds to the next event history report the groups that this host has begun serving, and
-// the failed health checks or expired leases that made other groups leave it.
+// the failed health checks, expired leases or faults that made other groups leave it.
 func (r *Recorder) AddTimings(add fsm.Report) {
 	if !feature.FailedCheckReports.In(r.shared.State.Level) {
 		add.Failed = nil // older nodes cannot decode this field
@@ -47,10 +47,14 @@ func (r *Recorder) AddTimings(add fsm.Report) {
 			add.Opened[i].StartUnknown = false
 		}
 	}
-	if len(add.Opened)+len(add.Reopened)+len(add.Failed)+len(add.Lapsed) > 0 {
+	if !feature.ReleaseReasons.In(r.shared.State.Level) {
+		add.Released = nil
+	}
+	if len(add.Opened)+len(add.Reopened)+len(add.Failed)+len(add.Lapsed)+len(add.Released) > 0 {
 		r.timings.schedule()
 		all := &r.timings
 		all.Lapsed = append(all.Lapsed, add.Lapsed...)
+		all.Released = append(all.Released, add.Released...)
 		all.Opened = append(all.Opened, add.Opened...)
 		all.Reopened = append(all.Reopened, add.Reopened...)
 		all.Failed = append(all.Failed, add.Failed...)
@@ -75,6 +79,7 @@ func (q *timingQueue) next(LocalResults) *fsm.Report {
 		Committed: reportChunk(q.Committed),
 		Failed:    reportChunk(q.Failed),
 		Lapsed:    reportChunk(q.Lapsed),
+		Released:  reportChunk(q.Released),
 	}
 }
 
@@ -84,10 +89,11 @@ func (q *timingQueue) onCommitted(sent *fsm.Report) {
 	q.Reopened = q.Reopened[len(sent.Reopened):]
 	q.Failed = q.Failed[len(sent.Failed):]
 	q.Lapsed = q.Lapsed[len(sent.Lapsed):]
+	q.Released = q.Released[len(sent.Released):]
 }
 
 func (q *timingQueue) isEmpty() bool {
-	return len(q.Opened)+len(q.Reopened)+len(q.Committed)+len(q.Failed)+len(q.Lapsed) == 0
+	return len(q.Opened)+len(q.Reopened)+len(q.Committed)+len(q.Failed)+len(q.Lapsed)+len(q.Released) == 0
 }
 
 // reportChunk returns a copy of the leading items that fit into one report.

@@ -77,6 +77,22 @@ func (g *Group) OnMovedAway(failing, weighted []string) {
 		g.recorder.AddTimings(fsm.Report{Failed: []fsm.CheckFailure{failure}})
 	}
 	g.recordLapse()
+	g.recordRelease()
+}
+
+// recordRelease reports why this node had stopped serving the group before the leader moved it. The leader may
+// know only that the node was lost or unfit.
+func (g *Group) recordRelease() {
+	t := &g.timings
+	e, found := g.shared.State.NextOwnerChange(g.name, t.epoch)
+	if !found || t.held || t.closedAt == 0 || e.Reason.ServesUntilApplied() {
+		return
+	}
+	switch t.closeReason {
+	case ReasonLeaseExpired, ReasonStale, e.Reason.String(): // these add nothing to the event and its cause
+	default:
+		g.recorder.AddTimings(fsm.Report{Released: []fsm.OwnerRelease{{Group: g.name, Epoch: e.Index, Reason: t.closeReason}}})
+	}
 }
 
 // beginEpoch resets the timings for a new assignment. If the group was assigned before this process

@@ -24,11 +24,11 @@ func (c *Controller) hasOtherRole(s election.GroupState, applied uint64) bool {
 	return s.Checks.OtherRole
 }
 
-// groupsWithRoleCheck returns the names of the groups that use a health check with selects_role.
+// groupsWithRoleCheck returns the names of the groups that require a role.
 func groupsWithRoleCheck(d fsm.Document) (groups map[string]bool) {
 	var roleChecks map[string]bool
 	for _, check := range d.Checks {
-		if check.SelectsRole {
+		if check.RequiresRole() {
 			mapsx.Set(&roleChecks, check.Name, true)
 		}
 	}

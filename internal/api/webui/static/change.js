@@ -78,6 +78,7 @@ export const line = (e) => plain([moment(e.at), subject(e), what(e), e.reason, e
 // shown renders the details of a change: cause, outage and phases.
 export function shown(e, reasons, close, zoom) {
   const of = parts(e), total = of.reduce((sum, p) => sum + p.ms, 0);
+  const describe = (reason) => reason && (reasons[reason] ? `${reasons[reason]} (${reason})` : reason);
   const box = h('div', {},
     h('div', { class: 'bar' },
       h('h3', {}, `${subject(e)}: `, ...prose(what(e))),
@@ -86,7 +87,8 @@ export function shown(e, reasons, close, zoom) {
         h('button', { click: close, 'aria-label': 'Close' }, '×'))),
     h('dl', {},
       ...row('When', moment(e.at)),
-      ...row('Cause', e.reason && (reasons[e.reason] ? `${reasons[e.reason]} (${e.reason})` : e.reason)),
+      ...row('Cause', describe(e.reason)),
+      ...row(`Released by ${e.from}`, describe(e.release_reason)),
       ...row('Explanation', e.cause?.message),
       ...row('Requested by', e.by),
       ...row('Error', e.error),

@@ -81,7 +81,7 @@ function draw() {
   const changes = [...seen.changes.values()].sort((a, b) => a.index - b.index);
   findings(live);
   groups(live.status, $('find').value.trim().toLowerCase());
-  nodes(live.status);
+  nodes(live.status, live.unhealthy_nodes ?? []);
   outside(live.status, live.outside);
   timeline.set(live.status, changes, seen.reasons, now());
   events(changes);

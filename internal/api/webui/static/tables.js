@@ -147,14 +147,16 @@ function path(p) {
   return h('div', {}, `${p.address} `, faulty ? h('b', { class: 'bad' }, p.state) : p.state);
 }
 
-export function nodes(status) {
+// nodes lists the members. unhealthy names those on which a health check fails.
+export function nodes(status, unhealthy) {
   const colour = colours(status);
   $('nodes').parentNode.hidden = status.members.length === 0;
   const owns = (m) => status.vips.filter((v) => v.owner === m.name).length;
-  sync($('nodes'), status.members, (m) => m.name, (m) => [m, owns(m), status.leader, colour(m.name), status.node].map((x) => x.applied ? { ...x, applied: 0 } : x), (m) =>
+  sync($('nodes'), status.members, (m) => m.name, (m) => [m, owns(m), unhealthy.includes(m.name), status.leader, colour(m.name), status.node].map((x) => x.applied ? { ...x, applied: 0 } : x), (m) =>
     h('li', { class: m.alive ? '' : 'dark' }, chip(m.name, colour),
       h('span', { class: 'soft' }, ...(m.paths ? m.paths.map(path) : [m.address])),
       h('span', {}, m.alive ? 'alive' : h('b', { class: 'bad' }, 'unreachable'),
+        ...(unhealthy.includes(m.name) ? [', ', h('b', { class: 'bad' }, 'unhealthy')] : []),
         m.name === status.leader ? ', leader' : '', m.voter ? '' : ', no vote', m.role === 'witness' ? ', witness' : '',
         m.alive && !m.ready ? ', not ready' : '', m.drained ? ', drained' : '', m.name === status.node ? ', this node' : ''),
       h('span', { class: 'soft' }, `${owns(m)} ${owns(m) === 1 ? 'group' : 'groups'}`)));

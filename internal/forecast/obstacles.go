@@ -1,0 +1,66 @@
+package forecast
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/eligibility"
+	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/util/humanize"
+	"github.com/quorate/quorate/internal/util/slicesx"
+)
+
+// whyUnowned says what keeps each host from g, a group without an owner. It returns nil if a host could take g.
+func (w *world) whyUnowned(g *fsm.Group) *nodestatus.Obstacles {
+	var repairable, removable []eligibility.Obstacle
+	for _, m := range w.members {
+		if m.node.ID.IsZero() || m.node.Role != fsm.Member {
+			continue
+		}
+		o := w.in.Verdict(m.node, g).Worst()
+		if o.Effect < eligibility.Failing {
+			return nil
+		}
+		if o.Unfit != 0 {
+			o.Cause = cmp.Or(o.Cause, m.Causes[o.Unfit.String()])
+		}
+		if o.Remedy() == "" {
+			repairable = append(repairable, o)
+		} else {
+			removable = append(removable, o)
+		}
+	}
+	reasons := slicesx.Map(slices.Concat(repairable, removable), eligibility.Obstacle.String)
+	if len(repairable) == 0 {
+		repairable = removable // otherwise VIPStatus.Remedy has these, if that helps
+	}
+	return &nodestatus.Obstacles{Reason: listReasons(reasons), Advice: adviseOn(repairable)}
+}
+
+// adviseOn says how to remove the first few kinds of obstacle. Nodes that need the same repair share a sentence.
+func adviseOn(all []eligibility.Obstacle) string {
+	var steps []string
+	var done []*eligibility.Reason
+	for _, o := range all {
+		if o.Effect == eligibility.None || len(done) == maxNamedNodes || slices.Contains(done, o.Reason) {
+			continue
+		}
+		done = append(done, o.Reason)
+		var nodes []string
+		for _, other := range all {
+			if other.Reason == o.Reason {
+				nodes = append(nodes, other.Node)
+			}
+		}
+		if more := len(nodes) - maxNamedNodes; more > 0 {
+			nodes = append(nodes[:maxNamedNodes], fmt.Sprint(more, " more"))
+		}
+		if step := cmp.Or(o.Remedy(), o.Repair(strings.Join(nodes, " and "))); !slices.Contains(steps, step) {
+			steps = append(steps, step)
+		}
+	}
+	return humanize.JoinNonEmpty("; ", steps...)
+}
