@@ -248,9 +248,11 @@ func TestUnit(t *testing.T) {
 	want := map[string]string{
 		"Service.Type":      "notify",
 		"Service.ExecStart": "/usr/bin/quorate run --config /etc/quorate/quorate.yaml",
-		"Service.ExecStopPost": `/bin/sh -c 'case "$$SERVICE_RESULT" in success|timeout) ` +
-			`exec /usr/bin/quorate release --config /etc/quorate/quorate.yaml;; esac'`,
+		"Service.ExecStopPost": `/bin/sh -c 'case "$$SERVICE_RESULT $$(timeout 2 systemctl list-jobs --no-legend %n)" in ` +
+			`success*|timeout*|*" stop "*|*" restart "*) exec timeout -s KILL 15 ` +
+			`/usr/bin/quorate release --config /etc/quorate/quorate.yaml;; esac'`,
 		"Service.Restart":          "always",
+		"Service.TimeoutStopSec":   "infinity", // systemd forgets extensions
 		"Service.KillMode":         "mixed",
 		"Service.RuntimeDirectory": "quorate",
 		"Service.StateDirectory":   "quorate",

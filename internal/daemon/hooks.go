@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"net/netip"
 	"path/filepath"
@@ -13,6 +14,7 @@ import (
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/health"
 	"github.com/quorate/quorate/internal/hooks"
+	"github.com/quorate/quorate/internal/nodestatus"
 )
 
 // checksAndHooks runs the health checks of the services behind the VIPs, and the hooks that notify
@@ -23,7 +25,6 @@ type checksAndHooks struct {
 	hooks    *hooks.Runner
 	fifo     *hooks.Notifier
 	record   *hooks.RecordFile
-	system   *systemState
 	revision uint64 // the configuration revision last applied; used only by the caller of onConfig
 }
 
@@ -34,7 +35,6 @@ func newChecksAndHooks(
 ) *checksAndHooks {
 	system := &systemState{}
 	return &checksAndHooks{
-		system: system,
 		checks: health.New(health.Options{
 			Node:       c.Node,
 			Address:    c.Address.Addr(),
@@ -90,6 +90,14 @@ func (c *checksAndHooks) update(doc fsm.Document) {
 	c.revision = doc.Revision
 	c.fifo.Update(doc)
 	c.checks.Update(doc)
+}
+
+// describe names the hook that a stopping daemon waits for.
+func (c *checksAndHooks) describe(s *nodestatus.Status) {
+	if running := c.hooks.Running(); s.State == nodestatus.NodeStopping && len(running) > 0 {
+		p := running[0]
+		s.StopWaitsFor = fmt.Sprintf("the %s hook of %s (%s)", p.Hook, p.Group, p.Path)
+	}
 }
 
 // RunHook implements agent.Services.

@@ -207,6 +207,7 @@ func (n *memberNode) describeStatus(s *nodestatus.Status) {
 	n.describeLAN(s)
 	n.describeNodeInterface(s)
 	n.hookPrograms.describe(s)
+	n.services.describe(s)
 	n.keepalived.describe(s)
 	if n.fence != nil {
 		n.fence.describe(s)

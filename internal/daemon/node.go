@@ -185,7 +185,7 @@ func (n *node) awaitStop(ctx context.Context) error {
 		wg.Go(func() { n.endStopDelayOnRequest(ctx) })
 		awaitShutdown(ctx, n.agent.Stopping(), notify)
 		wg.Wait()
-		superviseStop(ctx, n.services.hooks, n.services.system.isStopping, notify)
+		superviseStop(ctx, n.services.hooks, notify, n.log)
 	case <-ctx.Done():
 	}
 	return nil

@@ -97,6 +97,7 @@ func (n *standaloneNode) describeStatus(s *nodestatus.Status) {
 	s.AddProblem(nodestatus.CodeVIPInTwoClusters, n.otherClusters.Problems()...)
 	n.describeLAN(s)
 	n.hookPrograms.describe(s)
+	n.services.describe(s)
 }
 
 // compareDocument implements reloader.compareDocument. A router reads its groups, health checks and

@@ -2,8 +2,9 @@ package daemon
 
 import (
 	"context"
-	"fmt"
+	"log/slog"
 	"os"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -14,26 +15,28 @@ import (
 )
 
 const (
-	// While a hook runs during the shutdown, the daemon asks systemd every stopExtensionInterval for
-	// stopExtension more time. The hook's own timeout limits the wait, instead of TimeoutStopSec.
+	// While a hook runs during the shutdown, the daemon extends the stop timeout every stopExtensionInterval by
+	// stopExtension. The hook's own timeout then limits the wait.
 	stopExtensionInterval = 2 * time.Second
 	stopExtension         = 15 * time.Second
-	// expendableStopTimeout is how long expendable hooks may delay the daemon's stop while the host is
-	// shutting down. It is below the unit's TimeoutStopSec, so that the hooks that are queued behind
-	// them still run, and the daemon exits cleanly.
+	// expendableStopTimeout is how long expendable hooks may run in total while the daemon stops.
 	expendableStopTimeout = 10 * time.Second
+	// hookPollInterval is how often a stopping daemon looks at its hooks.
+	hookPollInterval = 250 * time.Millisecond
+	// slowHookDelay is how long a hook must delay the stop to be named in the log.
+	slowHookDelay = 2 * time.Second
 	// systemStateTimeout limits the wait for a reply from systemd.
 	systemStateTimeout = 2 * time.Second
 )
 
 // hookRunner is the part of hooks.Runner that superviseStop needs.
 type hookRunner interface {
-	Unfinished() hooks.Unfinished
+	Running() []hooks.Program
 	CutShortExpendable()
 }
 
 // awaitShutdown returns when begun is closed or ctx is done. A node may first wait for a starting
-// voter. That wait is shorter than TimeoutStopSec, and awaitShutdown then extends the timeout through
+// voter. That wait is shorter than the stop timeout, and awaitShutdown then extends the timeout through
 // send, so that the wait takes no time from the hooks.
 func awaitShutdown(ctx context.Context, begun <-chan struct{}, send func(state string)) {
 	extender := newTimeoutExtender(send)
@@ -44,36 +47,37 @@ func awaitShutdown(ctx context.Context, begun <-chan struct{}, send func(state s
 	}
 }
 
-// superviseStop extends the stop timeout through send while hooks are running, until ctx is done.
+// superviseStop extends the stop timeout through send while hooks are running, until ctx is done. It logs the hook
+// that has been running longest, once that delays the stop.
 //
-// Expendable hooks get no extension while the host is shutting down. systemd then queues most jobs
-// behind the daemon's stop, so a script that runs systemctl would wait for its whole timeout.
-func superviseStop(ctx context.Context, runner hookRunner, isHostStopping func() bool, send func(state string)) {
-	start := time.Now()
-	for syncx.Sleep(ctx, stopExtensionInterval) {
-		unfinished := runner.Unfinished()
-		needsTime := unfinished.Essential > 0
-		switch {
-		case unfinished.Expendable == 0:
-		case !isHostStopping():
-			needsTime = true
-		case time.Since(start) >= expendableStopTimeout:
-			runner.CutShortExpendable()
+// Expendable hooks are cut short after expendableStopTimeout. systemd may queue the jobs of other units behind
+// the daemon's stop, so a script that runs systemctl would wait for its whole timeout of an hour.
+func superviseStop(ctx context.Context, runner hookRunner, send func(state string), log *slog.Logger) {
+	extender := newTimeoutExtender(send)
+	began := time.Now()
+	var expendableTime time.Duration
+	var logged hooks.Program
+	for syncx.Sleep(ctx, hookPollInterval) {
+		running := runner.Running()
+		if len(running) == 0 {
+			continue
 		}
-		if needsTime {
-			send(extensionMessage())
+		extender.Advance()
+		if p := running[0]; p != logged && min(time.Since(p.Started), time.Since(began)) >= slowHookDelay {
+			logged = p
+			log.Info("the stop is waiting for a hook", "group", p.Group, "state", string(p.Hook), "program", p.Path)
+		}
+		if slices.ContainsFunc(running, func(p hooks.Program) bool { return p.IsExpendable }) {
+			expendableTime += hookPollInterval
+		}
+		if expendableTime >= expendableStopTimeout {
+			runner.CutShortExpendable()
 		}
 	}
 }
 
-// extensionMessage returns the notification that postpones systemd's start or stop timeout, and the
-// watchdog, until stopExtension from now. systemd ignores it for a timeout that ends later.
-func extensionMessage() string {
-	return fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d", stopExtension.Microseconds())
-}
-
-// A timeoutExtender extends systemd's start or stop timeout while the fence or the shutdown makes
-// progress. There is no timer, so that systemd still kills a daemon that is stuck. A timeoutExtender is
+// A timeoutExtender extends the start or stop timeout while the fence or the shutdown makes
+// progress. There is no timer, so that a daemon that is stuck is still killed. A timeoutExtender is
 // not safe for concurrent use.
 type timeoutExtender struct {
 	send func(state string)
@@ -88,7 +92,7 @@ func newTimeoutExtender(send func(state string)) *timeoutExtender {
 func (e *timeoutExtender) Advance() {
 	if time.Since(e.last) >= stopExtensionInterval {
 		e.last = time.Now()
-		e.send(extensionMessage())
+		e.send(extensionMessage(stopExtension))
 	}
 }
 

@@ -3,6 +3,8 @@ package daemon
 import (
 	"context"
 	"fmt"
+	"log/slog"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -11,65 +13,77 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// A fakeRunner runs an expendable hook, and then an essential one.
+// A fakeRunner runs its hooks one after another, beginning at start.
 type fakeRunner struct {
-	start                 time.Time
-	expendable, essential time.Duration // how long each hook takes
+	start time.Time
+	hooks []fakeHook
+	isCut bool
+	end   time.Duration // when the last hook ended
 }
 
-func (r *fakeRunner) Unfinished() (u hooks.Unfinished) {
-	switch elapsed := time.Since(r.start); {
-	case elapsed < r.expendable:
-		u.Expendable = 1
-	case elapsed < r.expendable+r.essential:
-		u.Essential = 1
+// A fakeHook takes the given time. One without a path stands for a wait for connections.
+type fakeHook struct {
+	path       string
+	takes      time.Duration
+	expendable bool
+}
+
+func (r *fakeRunner) Running() []hooks.Program {
+	for len(r.hooks) > 0 {
+		h := r.hooks[0]
+		switch elapsed := time.Since(r.start); {
+		case elapsed >= r.end+h.takes || h.expendable && r.isCut:
+			r.end = min(elapsed, r.end+h.takes)
+			r.hooks = r.hooks[1:]
+		case h.path == "":
+			return nil
+		default:
+			return []hooks.Program{{Group: "web", Path: h.path, IsExpendable: h.expendable, Started: r.start.Add(r.end)}}
+		}
 	}
-	return u
+	return nil
 }
 
-func (r *fakeRunner) CutShortExpendable() { r.expendable = min(r.expendable, time.Since(r.start)) }
+func (r *fakeRunner) CutShortExpendable() { r.isCut = true }
 
-// TestSuperviseStop checks how long the hooks get, that systemd never stops waiting for them, and that
-// systemd gets no more extensions once they have finished.
+// TestSuperviseStop checks how long the hooks get, that the stop timeout never ends while one runs, that it is
+// not extended once they have finished, and that the log names each slow hook once.
 func TestSuperviseStop(t *testing.T) {
-	const (
-		unitTimeout = 15 * time.Second // TimeoutStopSec
-		long        = 10 * time.Minute
-		never       = time.Hour
-	)
+	const long = 10 * time.Minute
+	imported := func(d time.Duration) fakeHook { return fakeHook{"/imported", d, true} }
+	essential := fakeHook{"/essential", long, false}
 	for name, tt := range map[string]struct {
-		expendable, essential time.Duration
-		hostStopsAfter        time.Duration
-		wantEnd               time.Duration
+		hooks    []fakeHook
+		wantEnd  time.Duration
+		wantLogs int
 	}{
-		"essential hook":                 {essential: long, hostStopsAfter: never, wantEnd: long},
-		"expendable hook":                {expendable: long, hostStopsAfter: never, wantEnd: long},
-		"reboot with an essential hook":  {essential: long, wantEnd: long},
-		"reboot with an expendable hook": {expendable: long, wantEnd: 10 * time.Second},
-		"reboot with a short hook":       {expendable: 9 * time.Second, wantEnd: 9 * time.Second},
-		"reboot with both":               {expendable: long, essential: long, wantEnd: 10*time.Second + long},
-		"reboot during the stop":         {expendable: long, hostStopsAfter: time.Minute, wantEnd: time.Minute},
+		"essential hook":              {[]fakeHook{essential}, long, 1},
+		"expendable hook":             {[]fakeHook{imported(long)}, 10 * time.Second, 1},
+		"short expendable hook":       {[]fakeHook{imported(9 * time.Second)}, 9 * time.Second, 1},
+		"two expendable hooks":        {[]fakeHook{imported(6 * time.Second), imported(6 * time.Second)}, 10 * time.Second, 2},
+		"expendable, then essential":  {[]fakeHook{imported(long), essential}, 10*time.Second + long, 2},
+		"essential, then expendable":  {[]fakeHook{essential, imported(long)}, long + 10*time.Second, 2},
+		"a pause between expendables": {[]fakeHook{imported(time.Second), {takes: 12 * time.Second}, imported(time.Second)}, 14 * time.Second, 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			r := &fakeRunner{start: time.Now(), expendable: tt.expendable, essential: tt.essential}
+			r := &fakeRunner{start: time.Now(), hooks: tt.hooks}
 			ctx, cancel := context.WithTimeout(t.Context(), 2*long)
 			defer cancel()
-			isHostStopping := func() bool { return time.Since(r.start) >= tt.hostStopsAfter }
-			killAfter := unitTimeout
-			superviseStop(ctx, r, isHostStopping, func(state string) {
-				extension := parseExtension(t, state)
+			killAfter := stuckTimeout
+			var log strings.Builder
+			superviseStop(ctx, r, func(state string) {
 				if elapsed := time.Since(r.start); elapsed < killAfter {
-					killAfter = elapsed + extension
+					killAfter = max(killAfter, elapsed+extensionIn(state))
 				}
-			})
-			if got := r.expendable + r.essential; got != tt.wantEnd {
-				t.Errorf("%s: the hooks ended after %v, want %v", name, got, tt.wantEnd)
+			}, slog.New(slog.NewTextHandler(&log, nil)))
+			if (r.end - tt.wantEnd).Abs() > hookPollInterval {
+				t.Errorf("%s: the hooks ended after %v, want %v", name, r.end, tt.wantEnd)
 			}
-			if margin := killAfter - tt.wantEnd; margin < 5*time.Second || margin > stopExtension {
-				t.Errorf("%s: systemd kills the daemon %v after the hooks, want 5s to %v", name, margin, stopExtension)
+			if margin := killAfter - r.end; margin < 5*time.Second || margin > stopExtension {
+				t.Errorf("%s: the daemon is killed %v after the hooks, want 5s to %v", name, margin, stopExtension)
 			}
-			if tt.wantEnd < unitTimeout && killAfter != unitTimeout {
-				t.Errorf("%s: the stop timeout = %v, want no extension", name, killAfter)
+			if got := strings.Count(log.String(), "waiting for a hook"); got != tt.wantLogs {
+				t.Errorf("%s: the log names a hook %d times, want %d:\n%s", name, got, tt.wantLogs, &log)
 			}
 		})
 	}

@@ -130,8 +130,8 @@ func TestSlowHookDelaysOnlyItsGroup(t *testing.T) {
 	r.Start(activeHook("web", rec.echo("after")))
 	r.Start(activeHook("db", rec.echo("other")))
 	rec.await(t, 2)
-	if got := r.Unfinished(); got.Essential == 0 {
-		t.Errorf("Unfinished() while web's hook is blocked = %+v, want essential programs", got)
+	if got := r.Running(); len(got) == 0 || got[0].Group != "web" {
+		t.Errorf("Running() while web's hook is blocked = %+v, want that hook first", got)
 	}
 	must.Do(t, os.WriteFile(filepath.Join(rec.dir, "out.go"), nil, 0o600))
 	want := []string{"begun", "other db backup-active", "after web backup-active"}
@@ -220,9 +220,9 @@ func TestManyGroups(t *testing.T) {
 	for range groups {
 		rec.result(t)
 	}
-	if got := len(rec.lines()); got != groups || r.Unfinished() != (Unfinished{}) {
-		t.Errorf("after all results, %d hooks have run and Unfinished() = %+v; want %d and none",
-			got, r.Unfinished(), groups)
+	if got := len(rec.lines()); got != groups || len(r.Running()) > 0 {
+		t.Errorf("after all results, %d hooks have run and Running() = %+v; want %d and none",
+			got, r.Running(), groups)
 	}
 }
 
@@ -281,8 +281,8 @@ func TestCutShortExpendable(t *testing.T) {
 			t.Errorf("result after CutShortExpendable() = %+v, want an excused failure of web's hook", got)
 		}
 	}
-	if got, want := r.Unfinished(), (Unfinished{Essential: 1}); got != want {
-		t.Errorf("Unfinished() after CutShortExpendable() = %+v, want %+v", got, want)
+	if got := r.Running(); len(got) != 1 || got[0].Group != "db" || got[0].IsExpendable {
+		t.Errorf("Running() after CutShortExpendable() = %+v, want only the essential hook of db", got)
 	}
 	must.Do(t, os.WriteFile(rec.dir+"/out.go", nil, 0o600))
 	if got := rec.result(t); got.Err != nil {

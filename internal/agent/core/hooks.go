@@ -93,7 +93,7 @@ type (
 		Timeout time.Duration
 		// IsNotification is true if the program has no effect on the service. See AreNotifications.
 		IsNotification bool
-		// IsExpendable is true if the program must not hold up a shutdown of the host: it is imported
+		// IsExpendable is true if the program must not hold up the daemon's stop: it is imported
 		// from keepalived, which does not wait for its scripts, and no move waits for it.
 		IsExpendable bool
 		HookInput
