@@ -13,7 +13,9 @@ import (
 
 // systemd cannot limit the daemon's stop. It forgets EXTEND_TIMEOUT_USEC at each `systemctl daemon-reload`, and
 // would then kill a daemon that waits for a hook or for connections, and it disarms the watchdog when a stop
-// begins. The unit therefore has no stop timeout, and the daemon has the kernel enforce the same two limits.
+// begins. The unit therefore has no stop timeout. Instead, the kernel kills the daemon if its stop makes no progress,
+// or if its event loop stands still. The latter applies only with WatchdogSec, because a user who turns the watchdog
+// off, for example to attach a debugger, wants no such kill.
 
 // stuckTimeout is how long a stop may take without an extension, and how long the event loop may stand still.
 // It exceeds the unit's WatchdogSec, so that systemd's SIGABRT can produce stack traces first.

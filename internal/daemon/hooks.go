@@ -94,7 +94,10 @@ func (c *checksAndHooks) update(doc fsm.Document) {
 
 // describe names the hook that a stopping daemon waits for.
 func (c *checksAndHooks) describe(s *nodestatus.Status) {
-	if running := c.hooks.Running(); s.State == nodestatus.NodeStopping && len(running) > 0 {
+	if s.State != nodestatus.NodeStopping {
+		return
+	}
+	if running := c.hooks.Running(); len(running) > 0 {
 		p := running[0]
 		s.StopWaitsFor = fmt.Sprintf("the %s hook of %s (%s)", p.Hook, p.Group, p.Path)
 	}

@@ -6,7 +6,7 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"sync/atomic"
+	"sync"
 	"time"
 
 	"github.com/quorate/quorate/internal/hooks"
@@ -27,6 +27,8 @@ const (
 	slowHookDelay = 2 * time.Second
 	// systemStateTimeout limits the wait for a reply from systemd.
 	systemStateTimeout = 2 * time.Second
+	// systemStateMaxAge is how long the reply is reused, because thousands of hooks may ask.
+	systemStateMaxAge = time.Second
 )
 
 // hookRunner is the part of hooks.Runner that superviseStop needs.
@@ -98,24 +100,24 @@ func (e *timeoutExtender) Advance() {
 
 // A systemState asks systemd for the state of the host. It is safe for concurrent use.
 type systemState struct {
-	stopping atomic.Bool // remembered, because a shutdown is irreversible and thousands of hooks may ask
+	mu       sync.Mutex
+	stopping bool // never reset, because a shutdown is irreversible
+	askedAt  time.Time
 }
 
 // isStopping reports whether the host is shutting down or rebooting. It returns false if the daemon does
 // not run under systemd, or if systemd does not reply.
 func (s *systemState) isStopping() bool {
-	if s.stopping.Load() {
-		return true
-	}
-	if os.Getenv("NOTIFY_SOCKET") == "" {
-		return false
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.stopping || time.Since(s.askedAt) < systemStateMaxAge || os.Getenv("NOTIFY_SOCKET") == "" {
+		return s.stopping
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), systemStateTimeout)
 	defer cancel()
 	job := subprocess.Job{Argv: []string{"systemctl", "is-system-running"}}
 	state, _ := subprocess.Run(ctx, job) // fails in every state but "running"
-	if strings.TrimSpace(state) == "stopping" {
-		s.stopping.Store(true)
-	}
-	return s.stopping.Load()
+	s.stopping = strings.TrimSpace(state) == "stopping"
+	s.askedAt = time.Now()
+	return s.stopping
 }

@@ -12,6 +12,8 @@ import (
 	"github.com/quorate/quorate/internal/util/humanize"
 )
 
+const outrankedAdvice = "if quorate should hold the VIP, stop the other router or lower its priority; `quorate vrrp` shows it"
+
 // IsOutranked reports whether the group is not being held because a VRRP router outside the cluster
 // takes precedence.
 func IsOutranked(v nodestatus.VIPStatus) bool {
@@ -103,7 +105,7 @@ func groupProblemFinding(s nodestatus.Status, v *nodestatus.VIPStatus) Finding {
 		advice = "restore the network to the other nodes; this is the behaviour that on_quorum_loss: hold configures"
 		return newFinding(finding.WithoutProof, finding.Unsafe, v.Problem, advice).about(s.Node).formerly(finding.Group)
 	case IsOutranked(*v):
-		return newFinding(finding.Outranked, finding.Warning, v.Problem, "quorate vrrp").formerly(finding.Group)
+		return newFinding(finding.Outranked, finding.Warning, v.Problem, outrankedAdvice).formerly(finding.Group)
 	}
 	return newFinding(finding.Group, severity, v.Problem, advice).withCode(v.ProblemCode).about(s.Node)
 }
@@ -278,7 +280,7 @@ func conflictFindings(s nodestatus.Status, v *nodestatus.VIPStatus) (out finding
 		}
 	}
 	if isContested(*v) {
-		out.add(finding.Outranked, finding.Unsafe, "quorate vrrp",
+		out.add(finding.Outranked, finding.Unsafe, outrankedAdvice,
 			"a VRRP router outside the cluster takes precedence and also holds the VIP (outranked: hold)")
 	}
 	return out

@@ -65,6 +65,16 @@ func TestLossOnOneOfTwoNetworks(t *testing.T) {
 	}
 }
 
+func TestLossDoesNotExplainOtherPath(t *testing.T) {
+	s := lossyStatus("n2")
+	s.Members[0].Findings = nil
+	s.Members[2].Alive = false
+	s.Members[2].Indirect = true
+	if all := Findings(s); len(RootCauses(all)) != 2 {
+		t.Errorf("Findings() = %q, want the loss to n1 and the failed path to n3 as root causes", describeFindings(all))
+	}
+}
+
 func TestLossDoesNotExplainFailedDisk(t *testing.T) {
 	s := lossyStatus("n2")
 	s.Members[0].UnableReason = "its disk has failed"

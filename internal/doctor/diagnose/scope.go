@@ -99,9 +99,10 @@ func isAtEndOfPath(cause, effect *Finding) bool {
 	if effect.ID == finding.NodeUnable && effect.scope.culprit == "" {
 		return false
 	}
-	isAffected := func(node string) bool {
-		return node == effect.Node || node == effect.To || allHave(effect.scope.paths, node)
+	if effect.To != "" {
+		return hasSamePaths(cause, effect)
 	}
+	isAffected := func(node string) bool { return node == effect.Node || allHave(effect.scope.paths, node) }
 	return slices.ContainsFunc(cause.scope.paths, func(p nodePair) bool { return isAffected(p.from) || isAffected(p.to) })
 }
 

@@ -25,14 +25,13 @@ func loweredStandbyFindings(s nodestatus.Status, v *nodestatus.VIPStatus) (out [
 	if !hasLoweredStandby(*v) {
 		return nil
 	}
-	var others []string
-	for _, node := range v.Forecast.LoweredOn {
-		if IsFailingSuccessor(v, node) {
+	isFailing := func(node string) bool { return IsFailingSuccessor(v, node) }
+	for _, node := range v.Forecast.IfFails.Successors { // LoweredOn may be truncated
+		if isFailing(node) {
 			out = append(out, failingSuccessorFinding(s, v, node))
-		} else {
-			others = append(others, node)
 		}
 	}
+	others := slices.DeleteFunc(slices.Clone(v.Forecast.LoweredOn), isFailing)
 	if len(others) == 0 {
 		return out
 	}

@@ -85,7 +85,7 @@ func TestRebootWithImportedScript(t *testing.T) {
 			s.install(t)
 			s.orderAfterService(t)
 			s.importPair(t, tt.command)
-			// After the script that hangs, this hook ends later than TimeoutStopSec.
+			// After the script that hangs, this hook must still run to its end.
 			s.writeScript(t, "added", ifHostStops+"{ sleep 7 && touch /root/finished; }")
 			for _, name := range notN3 {
 				s.run(t, name, "echo 'hooks: {backup: [/usr/local/bin/added]}' >>"+configFile)

@@ -16,7 +16,7 @@ const (
 	streamCount = 50 // each connection is served by its own process on the machine
 	// streamBlockSize is large enough to exercise the NIC's segmentation offload.
 	streamBlockSize = 1 << 14
-	observePeriod   = 20 * time.Second // after each step, longer than the unit's TimeoutStopSec
+	observePeriod   = 20 * time.Second // after each step, as long as the daemon's limit for a stop
 )
 
 // serveEcho starts a TCP echo service on every machine.
