@@ -42,6 +42,7 @@ func renderMembers(p *termui.Page, st nodestatus.Status) {
 	rows := termui.NewTable("NAME", "ADDRESS", "ROLE", "VOTER", "ALIVE", "READY", "APPLIED", "INSTANCE",
 		versionSummary(st))
 	votes := diagnose.NewVoteView(st)
+	unhealthy := diagnose.UnhealthyNodes(st)
 	for _, m := range st.Members {
 		instance := m.Instance[:min(8, len(m.Instance))] // abbreviated as in the logs
 		// The applied index of an unreachable node is unknown.
@@ -52,7 +53,7 @@ func renderMembers(p *termui.Page, st nodestatus.Status) {
 		network := strings.TrimSpace(describePaths(m.Paths) + "  " + describeLink(m.Link))
 		rows.Add(m.Name, m.Address, m.Role, termui.YesNo(m.Voter).Text, termui.YesNo(m.Alive),
 			termui.YesNo(votes.IsMemberReady(m)), applied, instance,
-			strings.TrimSpace(render.MemberLabels(st, m)+"  "+network))
+			strings.TrimSpace(render.MemberLabels(st, m, unhealthy)+"  "+network))
 	}
 	// Keep the version summary on the header line, because scripts written for earlier releases
 	// treat every later line as a node. It moves below the table only on a terminal that is too

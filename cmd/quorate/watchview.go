@@ -194,9 +194,10 @@ func progressBar(fraction float64, columns int) string {
 func (w watchModel) nodeRows() termui.Table {
 	rows := termui.NewTable("NODE", "ROLE", "ALIVE", "READY", "")
 	votes := diagnose.NewVoteView(w.status)
+	unhealthy := diagnose.UnhealthyNodes(w.status)
 	for _, m := range w.status.Members {
 		rows.Add(m.Name, m.Role, termui.YesNo(m.Alive), termui.YesNo(votes.IsMemberReady(m)),
-			render.MemberLabels(w.status, m))
+			render.MemberLabels(w.status, m, unhealthy))
 	}
 	return rows
 }

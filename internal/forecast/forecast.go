@@ -93,19 +93,20 @@ const maxLoweredStandbys = 16
 
 // loweredStandbys returns the standbys of g whose sum of weights is below that of a healthy node.
 func (w *world) loweredStandbys(g *fsm.Group) (names []string) {
+	full := w.fullSum(g)
 	for _, m := range w.members {
 		n := w.in.Nodes[m.node.ID]
 		isStandby := m.node.Role == fsm.Member && m.node.ID != w.in.Owner(g.Name) && !g.Excludes(m.node.Name)
-		if isStandby && n.Recent && !n.LacksConfig && w.isLowered(m.node.ID, g) {
+		if isStandby && n.Recent && !n.LacksConfig && n.Reports[g.Name].Adjust < full {
 			names = append(names, m.node.Name)
 		}
 	}
 	return names[:min(len(names), maxLoweredStandbys)]
 }
 
-// isLowered reports whether a weighted health check or tracked interface of g fails on a node.
-func (w *world) isLowered(id fsm.InstanceID, g *fsm.Group) bool {
-	return w.in.Nodes[id].Reports[g.Name].Adjust < min(g.MaxAdjust(w.checkWeights), election.MaxAdjust)
+// fullSum returns the sum of weights that a node reports if all of g's health checks and tracked interfaces pass.
+func (w *world) fullSum(g *fsm.Group) int {
+	return min(g.MaxAdjust(w.checkWeights), election.MaxAdjust)
 }
 
 // groupsWithUntestedService returns the groups whose service runs only on the owner, so that a standby

@@ -270,7 +270,7 @@ func (s *scenario) takeover(g *fsm.Group, successors []int) nodestatus.Outcome {
 				setUnhealthy(nodestatus.Code(obstacle.Name), obstacle.String(), obstacle.Repair(m.node.Name))
 			}
 		}
-		if s.in.State.HadFullWeights[g.Name] && s.isLowered(m.node.ID, g) {
+		if s.in.State.HadFullWeights[g.Name] && s.in.Nodes[m.node.ID].Reports[g.Name].Adjust < s.fullSum(g) {
 			failed := eligibility.Of(election.UnfitCheckFailed)
 			setUnhealthy(nodestatus.Code(failed.Name), m.node.Name+" fails a weighted health check or tracked interface",
 				failed.Repair(m.node.Name))

@@ -23,8 +23,8 @@ func (t *translation) setPeers(c *config.Config) {
 		t.addError(filePos{},
 			"two nodes cannot keep quorum: if either fails, the other is not a majority and must release its VIPs",
 			"add a third vote: run `systemctl enable --now quorate-witness` on another host and pass its witness token "+
-				"with --witness, or add "+
-				"a witness node's address to --peers; or import as two plain VRRP routers with --election vrrp")
+				"with --witness, or add a witness node's address to --peers; "+
+				"or import as two plain VRRP routers with --election vrrp")
 	}
 	c.Witness = t.Witness
 	for _, p := range all {

@@ -209,13 +209,14 @@ func GroupStateCell(st nodestatus.Status, v nodestatus.VIPStatus) termui.Cell {
 func nodeStatusRows(st nodestatus.Status) termui.Table {
 	rows := termui.NewTable("NODE", "ROLE", "ALIVE", "READY", "ADDRESS", "")
 	votes := diagnose.NewVoteView(st)
+	unhealthy := diagnose.UnhealthyNodes(st)
 	for _, m := range st.Members {
 		role := m.Role
 		if !m.Voter {
 			role += ", no vote"
 		}
 		rows.Add(m.Name, role, termui.YesNo(m.Alive), termui.YesNo(votes.IsMemberReady(m)), m.Address,
-			MemberLabels(st, m))
+			MemberLabels(st, m, unhealthy))
 	}
 	return rows
 }
@@ -250,8 +251,8 @@ func vrrpState(v *nodestatus.VRRPStatus) string {
 }
 
 // MemberLabels returns the labels that apply to a member, such as "leader" or "drained", as one
-// string.
-func MemberLabels(st nodestatus.Status, m nodestatus.MemberStatus) string {
+// string. unhealthy is the result of diagnose.UnhealthyNodes, which scans all groups.
+func MemberLabels(st nodestatus.Status, m nodestatus.MemberStatus, unhealthy []string) string {
 	var labels []string
 	if m.Name == st.Leader {
 		labels = append(labels, "leader")
@@ -259,7 +260,7 @@ func MemberLabels(st nodestatus.Status, m nodestatus.MemberStatus) string {
 	if m.Instance == st.Instance {
 		labels = append(labels, "this node")
 	}
-	if slices.Contains(diagnose.UnhealthyNodes(st), m.Name) {
+	if slices.Contains(unhealthy, m.Name) {
 		labels = append(labels, "UNHEALTHY")
 	}
 	if m.Drained {

@@ -38,7 +38,8 @@ func (a *Answers) Prompt(in io.Reader, out io.Writer, host HostNetwork) error {
 		validator("--peers"))
 	if a.isPair() && a.Witness == "" {
 		q.promptString(&a.Witness, "Witness token", "two nodes need a third vote; on a third host, run "+
-			"`systemctl enable --now quorate-witness`, and `quorate witness --token` to get a token; "+NoneAnswer+": no fault tolerance yet", func() error {
+			"`systemctl enable --now quorate-witness`, and `quorate witness --token` to get a token; "+
+			NoneAnswer+": no fault tolerance yet", func() error {
 			if a.Witness == NoneAnswer {
 				a.Witness = ""
 			}

@@ -87,9 +87,7 @@ func linkToFirst(all []Finding, known []link, keyOf func(*Finding) (mergeKey, bo
 // severeEnough returns the links whose cause looks at least as severe as its effect, so that the root causes
 // always justify the verdict. shown maps a severity to the one that the reader sees.
 func severeEnough(links []link, shown func(finding.Severity) finding.Severity) []link {
-	return slices.DeleteFunc(slices.Clone(links), func(l link) bool {
-		return shown(l.cause.Severity) < shown(l.effect.Severity)
-	})
+	return slicesx.Filter(links, func(l link) bool { return shown(l.cause.Severity) >= shown(l.effect.Severity) })
 }
 
 // attachEffects sets CausedBy and Consequences in the findings. A cause takes over the remedy of its effects.

@@ -46,14 +46,15 @@ func TestFaultOfSpareNode(t *testing.T) {
 		found  []Finding
 		want   []string
 	}{
-		"another VLAN":             {3, broken(finding.LAN, pathsOfN3...), []string{"warning lan"}},
-		"ignores announcements":    {3, slices.Concat(broken(finding.GARP, "n1>n3", "n2>n3"), broken(finding.NA, "n1>n3")), []string{"warning garp"}},
-		"so does the successor":    {3, broken(finding.GARP, "n1>n3", "n1>n2"), []string{"broken garp", "warning garp"}},
-		"two programs and a route": {3, slices.Concat(broken(finding.Program, "n3", "n3"), broken(finding.ReturnPath, "n3")), []string{"warning program", "warning return-path"}},
-		"its vote is needed":       {3, broken(finding.MTU, "n3>n2"), []string{"broken mtu"}},
-		"its vote is not needed":   {5, slices.Concat(broken(finding.MTU, pathsOfN3...), broken(finding.RTT, "n3>n1")), []string{"warning mtu"}},
-		"it is no voter":           {3, broken(finding.Disk, "n4"), []string{"warning disk"}},
-		"a slow disk":              {5, broken(finding.Disk, "n3"), []string{"warning disk"}},
+		"another VLAN":          {3, broken(finding.LAN, pathsOfN3...), []string{"warning lan"}},
+		"ignores announcements": {3, slices.Concat(broken(finding.GARP, "n1>n3", "n2>n3"), broken(finding.NA, "n1>n3")), []string{"warning garp"}},
+		"so does the successor": {3, broken(finding.GARP, "n1>n3", "n1>n2"), []string{"broken garp", "warning garp"}},
+		"two programs and a route": {3, slices.Concat(broken(finding.Program, "n3", "n3"), broken(finding.ReturnPath, "n3")),
+			[]string{"warning program", "warning return-path"}},
+		"its vote is needed":     {3, broken(finding.MTU, "n3>n2"), []string{"broken mtu"}},
+		"its vote is not needed": {5, slices.Concat(broken(finding.MTU, pathsOfN3...), broken(finding.RTT, "n3>n1")), []string{"warning mtu"}},
+		"it is no voter":         {3, broken(finding.Disk, "n4"), []string{"warning disk"}},
+		"a slow disk":            {5, broken(finding.Disk, "n3"), []string{"warning disk"}},
 	} {
 		if got := examineWith(tt.voters, tt.found...); !slices.Equal(got, tt.want) {
 			t.Errorf("%s: doctor shows %q, want %q", name, got, tt.want)

@@ -152,7 +152,9 @@ export function nodes(status, unhealthy) {
   const colour = colours(status);
   $('nodes').parentNode.hidden = status.members.length === 0;
   const owns = (m) => status.vips.filter((v) => v.owner === m.name).length;
-  sync($('nodes'), status.members, (m) => m.name, (m) => [m, owns(m), unhealthy.includes(m.name), status.leader, colour(m.name), status.node].map((x) => x.applied ? { ...x, applied: 0 } : x), (m) =>
+  const inputs = (m) => [m, owns(m), unhealthy.includes(m.name), status.leader, colour(m.name), status.node]
+    .map((x) => x.applied ? { ...x, applied: 0 } : x);
+  sync($('nodes'), status.members, (m) => m.name, inputs, (m) =>
     h('li', { class: m.alive ? '' : 'dark' }, chip(m.name, colour),
       h('span', { class: 'soft' }, ...(m.paths ? m.paths.map(path) : [m.address])),
       h('span', {}, m.alive ? 'alive' : h('b', { class: 'bad' }, 'unreachable'),
