@@ -218,6 +218,10 @@ func (r *drillRun) caveats() (notes []string) {
 			"VIP. It gets no reply from itself, and cannot see whether clients reach it: test %s from a client",
 			report.Probe, report.Owner, report.Address))
 	}
+	if report.Probe != "" && !report.UpAtEnd && report.WorstFailoverMS > float64(report.DurationMS) {
+		notes = append(notes, fmt.Sprintf("a failover can take %s, which is longer than the drill probed; "+
+			"run `quorate events` to see whether it has finished", humanize.PreciseDuration(report.WorstFailoverMS)))
+	}
 	if r.vmac {
 		notes = append(notes, "the group uses a virtual MAC address, so the probe cannot detect two simultaneous owners")
 	}

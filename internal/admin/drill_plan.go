@@ -65,7 +65,7 @@ func (r *drillRun) plan(ctx context.Context, req api.TryRequest) (objections []s
 	} else {
 		r.report.Groups = append(r.report.Groups, e.Together...)
 	}
-	objections = append(healthObjections(r.st, v, req.Kill), checkDuration(r.report.TryPlan)...)
+	objections = append(healthObjections(r.st, v, req.Kill), checkDuration(r.Config, req.Duration())...)
 	objections = append(objections, r.chooseNext(e, v, req)...)
 	return append(objections, r.selectProbes(ctx)...), nil
 }
@@ -101,13 +101,18 @@ func (r *drillRun) chooseNext(e fsm.Explanation, v nodestatus.VIPStatus, req api
 
 // checkDuration returns an objection if the observation could end before the failover does. After a
 // daemon dies, its kernel keeps serving the VIPs until the lease expires.
-func checkDuration(p api.TryPlan) []string {
-	if need := p.WorstFailoverMS + election.Millis(steadyDuration); float64(p.DurationMS) < need {
-		return []string{fmt.Sprintf("a failover can take %s, so the drill must probe for at least %s, but --for is %s",
-			humanize.PreciseDuration(p.WorstFailoverMS), humanize.PreciseDuration(need),
-			humanize.PreciseDuration(float64(p.DurationMS)))}
+//
+// The disks do not count. Their worst case is far above their usual delay, and can exceed the longest
+// observation, so a measurement would refuse the drill on the hosts that need it most.
+func checkDuration(cfg *config.Config, observe time.Duration) []string {
+	failover := config.WorstFailover(cfg.Lease, cfg.Grace())
+	need := failover + steadyDuration
+	if observe >= need {
+		return nil
 	}
-	return nil
+	format := func(d time.Duration) string { return humanize.PreciseDuration(election.Millis(d)) }
+	return []string{fmt.Sprintf("a failover can take %s, so the drill must probe for at least %s, but --for is %s",
+		format(failover), format(need), format(observe))}
 }
 
 // healthObjections returns the reasons why the current state of the cluster makes a drill unsafe.

@@ -72,10 +72,31 @@ func TestHealthObjections(t *testing.T) {
 // A drill must outlast the failover, because a dead daemon's kernel serves the VIP until the lease
 // expires.
 func TestCheckDuration(t *testing.T) {
-	for forMS, want := range map[int64]bool{1858: false, 1857: true, 10_000: false} {
-		if got := checkDuration(api.TryPlan{WorstFailoverMS: 857.5, DurationMS: forMS}); (got != nil) != want {
+	cfg := &config.Config{Lease: config.DefaultLease, Fence: config.BPF}
+	for forMS, want := range map[time.Duration]bool{1858: false, 1857: true, 10_000: false} {
+		if got := checkDuration(cfg, forMS*time.Millisecond); (got != nil) != want {
 			t.Errorf("checkDuration for a drill of %d ms and a failover of 857.5 ms = %q, want an objection: %v",
 				forMS, got, want)
+		}
+	}
+}
+
+func TestCaveatIfProbingEndsBeforeWorstCase(t *testing.T) {
+	for _, tt := range []struct {
+		worstMS    float64
+		isUp, want bool
+	}{
+		{worstMS: 12_000, want: true},
+		{worstMS: 12_000, isUp: true},
+		{worstMS: 4_000},
+	} {
+		var r drillRun
+		r.report.Probe = "n3"
+		r.report.DurationMS = 10_000
+		r.report.WorstFailoverMS = tt.worstMS
+		r.report.UpAtEnd = tt.isUp
+		if got := r.caveats(); (got != nil) != tt.want {
+			t.Errorf("caveats() for %+v = %q, want a note: %t", tt, got, tt.want)
 		}
 	}
 }

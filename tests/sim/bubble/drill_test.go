@@ -37,7 +37,7 @@ func TestDrill(t *testing.T) {
 		t.Run(fmt.Sprintf("kill=%t,ownerLeads=%t", tt.kill, tt.ownerLeads), func(t *testing.T) {
 			for s := range seedRange(max(1, numSeeds()/3)) {
 				synctest.Test(t, func(t *testing.T) {
-					c, drills := formWithDrills(t, s, fsm.Member)
+					c, drills := formWithDrills(t, s, fsm.Member, config.DefaultLease)
 					owner := c.owner()
 					asker := c.otherHost(owner)
 					if tt.ownerLeads {
@@ -67,7 +67,7 @@ func TestDrillOnPair(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			for s := range seedRange(max(1, numSeeds()/3)) {
 				synctest.Test(t, func(t *testing.T) {
-					c, drills := formWithDrills(t, s, fsm.Witness)
+					c, drills := formWithDrills(t, s, fsm.Witness, config.DefaultLease)
 					asker := c.owner()
 					c.prepare(asker)
 					if !tt.onOwner {
@@ -81,12 +81,30 @@ func TestDrillOnPair(t *testing.T) {
 	}
 }
 
+// TestDrillOnSlowDisks runs a drill on a pair whose worst case exceeds the longest probing time. The
+// drill must not be refused, because no value of --for would satisfy it.
+func TestDrillOnSlowDisks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, drills := formWithDrills(t, *first, fsm.Witness, 3*time.Second)
+		standby := c.hosts[1-c.owner().i]
+		c.prepare(standby)
+		c.setSyncTime(180 * time.Millisecond)
+		c.run(2 * time.Minute)
+		report := c.checkDrill(drills[standby], true, 5*time.Second)
+		if report.WorstFailoverMS <= float64(report.DurationMS) {
+			c.fail("the worst case is %g ms, want more than the probing time of %d ms",
+				report.WorstFailoverMS, report.DurationMS)
+		}
+		c.killAll()
+	})
+}
+
 // formWithDrills forms a cluster of three hosts that take part in drills. third is the role of the
 // last one.
-func formWithDrills(t *testing.T, seed uint64, third fsm.Role) (*testCluster, map[*host]*admin.Drills) {
+func formWithDrills(t *testing.T, seed uint64, third fsm.Role, lease time.Duration) (*testCluster, map[*host]*admin.Drills) {
 	c := newCluster(t, 3, seed)
 	c.hosts[2].role = third
-	c.lease = config.DefaultLease
+	c.lease = lease
 	drills := map[*host]*admin.Drills{}
 	c.editConfig = func(p *process, cfg *cluster.Config) {
 		d := admin.NewDrills(&admin.Node{Config: cfg.Config, Log: p.log()})
@@ -112,7 +130,7 @@ func formWithDrills(t *testing.T, seed uint64, third fsm.Role) (*testCluster, ma
 }
 
 // checkDrill runs one drill on the group web, and compares the report with the simulated kernels.
-func (c *testCluster) checkDrill(d *admin.Drills, kill bool, maxOutage time.Duration) {
+func (c *testCluster) checkDrill(d *admin.Drills, kill bool, maxOutage time.Duration) api.TryReport {
 	c.t.Helper()
 	old := c.owner()
 	var report api.TryReport
@@ -122,7 +140,7 @@ func (c *testCluster) checkDrill(d *admin.Drills, kill bool, maxOutage time.Dura
 		report, err = d.Try(c.t.Context(), api.TryRequest{Group: "web", Kill: kill}, "root")
 		done <- err
 	}()
-	actual := c.gap(3 * time.Second)
+	actual := c.gap(maxOutage + 3*time.Second)
 	if err := <-done; err != nil || !report.Passed {
 		c.fail("Try = %+v, %v; want a drill that passes", report, err)
 	}
@@ -146,6 +164,7 @@ func (c *testCluster) checkDrill(d *admin.Drills, kill bool, maxOutage time.Dura
 	if (reported - actual).Abs() > tolerance {
 		c.fail("the drill reports an outage of %v, want the actual outage of %v within %v", reported, actual, tolerance)
 	}
+	return report
 }
 
 // A drillHost is the admin.DrillHost of a simulated process.
