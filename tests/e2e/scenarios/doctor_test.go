@@ -276,6 +276,7 @@ func TestDoctor(t *testing.T) {
 	for _, tt := range doctorCases {
 		t.Run(tt.name, func(t *testing.T) {
 			eventually.Passes(t, func(t *testing.T, retry eventually.RetryFunc) { c.checkFinds(t, retry, tt) })
+			c.waitUntilNotReported(t, tt.id)
 		})
 	}
 	must.Do(t, c.WaitHealthy(t.Context(), eventually.Slack))
@@ -312,6 +313,18 @@ func (c *doctorFixture) assignRoles(t *testing.T) {
 	c.owner = ownerOf(t, c.Cluster)
 	c.one = c.OtherNode(c.owner)
 	c.other = c.OtherNode(c.one)
+}
+
+// waitUntilNotReported waits until the owner's peers have withdrawn a finding. The last report of a
+// node that the next fault stops would otherwise count as a result of that fault.
+func (c *doctorFixture) waitUntilNotReported(t *testing.T, id finding.ID) {
+	t.Helper()
+	isReported := func(m nodestatus.MemberStatus) bool {
+		return slices.ContainsFunc(m.Findings, func(f nodestatus.ReportedFinding) bool { return f.ID == id })
+	}
+	waitUntil(t, "no peer reports "+string(id), eventually.Slack, func() bool {
+		return !slices.ContainsFunc(fullStatus(t, c.owner).Members, isReported)
+	})
 }
 
 func doctorCluster(t *testing.T) *lab.Cluster {
