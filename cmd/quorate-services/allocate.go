@@ -105,7 +105,7 @@ func (pl *plan) checkCapacity() string {
 		"or let Services share VIPs with the annotation quorate/share", config.MaxGroups)
 }
 
-// assignFromPool gives a free or shareable VIP to a Service that requests no specific address.
+// assignFromPool gives a shareable or else a free VIP to a Service that requests no specific address.
 func (pl *plan) assignFromPool(c *claim, v4 bool) {
 	if !pl.needsPoolAddr(c, v4) {
 		return
@@ -114,12 +114,17 @@ func (pl *plan) assignFromPool(c *claim, v4 bool) {
 		c.setFamilyProblem(v4, "AddressRefused", "%s", reason)
 		return
 	}
+	pools := pl.candidatePools(c, v4)
+	if a := pl.firstShared(c, pools, v4); a.IsValid() {
+		pl.assign(c, a)
+		return
+	}
 	if reason := pl.checkCapacity(); reason != "" {
 		c.setFamilyProblem(v4, "AddressRefused", "a new VIP %s", reason)
 		return
 	}
-	for _, p := range pl.candidatePools(c, v4) {
-		if a := pl.firstAvailable(c, p, v4); a.IsValid() {
+	for _, p := range pools {
+		if a := pl.firstFree(c, p, v4); a.IsValid() {
 			pl.assign(c, a)
 			return
 		}
@@ -152,7 +157,7 @@ func (pl *plan) candidatePools(c *claim, v4 bool) []*pool.Pool {
 		if p.ExplicitOnly && !requested {
 			continue
 		}
-		if hasOther || needsOther && pl.firstAvailable(c, p, !v4).IsValid() {
+		if hasOther || needsOther && pl.hasAvailable(c, p, !v4) {
 			both = append(both, p)
 		} else {
 			rest = append(rest, p)
@@ -161,14 +166,34 @@ func (pl *plan) candidatePools(c *claim, v4 bool) []*pool.Pool {
 	return append(both, rest...)
 }
 
-// firstAvailable returns the first address of p that is free or that c can share, or the zero Addr.
-func (pl *plan) firstAvailable(c *claim, p *pool.Pool, v4 bool) netip.Addr {
-	wantsToShare := service.SharingKey(c.svc) != ""
-	return p.FirstFree(v4, func(a netip.Addr) bool {
-		if pl.claimsByAddr[a] != nil && !wantsToShare {
-			return false
+// hasAvailable reports whether p has an address of one family that is free or that c can share.
+func (pl *plan) hasAvailable(c *claim, p *pool.Pool, v4 bool) bool {
+	return pl.firstFree(c, p, v4).IsValid() || pl.firstShared(c, []*pool.Pool{p}, v4).IsValid()
+}
+
+// firstShared returns a VIP of a Service with the same sharing key that c can share, or the zero Addr.
+// It prefers the first of the pools, and then the oldest Service.
+func (pl *plan) firstShared(c *claim, pools []*pool.Pool, v4 bool) netip.Addr {
+	key := service.SharingKey(c.svc)
+	if key == "" {
+		return netip.Addr{}
+	}
+	sameKey := slicesx.Filter(pl.claims, func(o *claim) bool { return service.SharingKey(o.svc) == key })
+	for _, p := range pools {
+		for _, o := range sameKey {
+			a := o.assignedAddr(v4)
+			if a.IsValid() && p.Contains(a) && pl.checkSharing(c, a) == "" && pl.checkOtherUses(c.svc, a) == "" {
+				return a
+			}
 		}
-		return pl.checkSharing(c, a) == "" && pl.checkOtherUses(c.svc, a) == ""
+	}
+	return netip.Addr{}
+}
+
+// firstFree returns the first address of p that no Service has and that c may use, or the zero Addr.
+func (pl *plan) firstFree(c *claim, p *pool.Pool, v4 bool) netip.Addr {
+	return p.FirstFree(v4, func(a netip.Addr) bool {
+		return pl.claimsByAddr[a] == nil && pl.checkOtherUses(c.svc, a) == ""
 	})
 }
 

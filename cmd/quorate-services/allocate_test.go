@@ -8,6 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 func TestExternalIPsAreReserved(t *testing.T) {
@@ -108,5 +109,39 @@ func TestPreferredNodeOfLocalService(t *testing.T) {
 		if score := preferredPriority + check.Weight; score >= fsm.DefaultNodePriority {
 			t.Errorf("score of a preferred node that fails %s = %d, want less than a healthy node's", check.Name, score)
 		}
+	}
+}
+
+func TestSharingComesBeforeFreeAddress(t *testing.T) {
+	f := newFixture(t)
+	f.putPool("lan", "addresses: [10.0.0.208/28, 'fd00::/126']")
+	add := func(name, key string, port int32) *corev1.Service {
+		s := f.addDualStackService(name, corev1.IPFamilyPolicyRequireDualStack)
+		s.Annotations["quorate/share"] = key
+		s.Spec.Ports[0].Port = port
+		return s
+	}
+	old := add("old", "", 80)
+	one := add("one", "k", 80)
+	f.expect(one, "[10.0.0.209 fd00::1] n1 True Answered")
+	must.Do(t, f.services.Delete(old))
+	f.putPool("a", "addresses: [10.0.1.1/32, 'fd01::1/128']") // comes before the pool lan
+	f.settle()
+	f.expect(add("two", "k", 443), "[10.0.0.209 fd00::1] n1 True Answered")
+
+	samePort := add("same-port", "k", 80)
+	f.expect(samePort, "[10.0.1.1 fd01::1] n1 True Answered")
+	samePort.Spec.Ports[0].Port = 81
+	f.expect(samePort, "[10.0.1.1 fd01::1] n1 True Answered")
+}
+
+func TestSharingNeedsNoCapacity(t *testing.T) {
+	all := []*corev1.Service{newService("first", 2, "", "", 80), newService("second", 1, "", "", 81)}
+	for _, s := range all {
+		s.Annotations["quorate/share"] = "k"
+	}
+	got := publishPlan(newPlan(planInput{members: nodes, maxVIPs: 1, pools: poolsOf(t, "10.0.0.8/29"), services: all}))
+	if got["first"] == "" || got["second"] != got["first"] {
+		t.Errorf("assigned VIPs with a limit of one = %v, want both Services on one VIP", got)
 	}
 }
