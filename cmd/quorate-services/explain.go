@@ -19,6 +19,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/slicesx"
@@ -114,6 +115,16 @@ func (pl *plan) explainCandidate(a netip.Addr, c fsm.Candidate) string {
 		return "the node is ineligible (" + humanize.Join(c.Unfit) + "); " + daemonLogHint
 	}
 	return "the node has not brought up the VIP; " + daemonLogHint
+}
+
+// explainOutage completes a sentence about the owner of the VIP a, for an outage that the daemon
+// reports although the owner holds the VIP.
+func (pl *plan) explainOutage(a netip.Addr, id finding.ID) string {
+	text := "does not answer clients; run `quorate status` in its quorate pod with kubectl exec"
+	if id == finding.NoLAN {
+		text = "is cut off from the VIP's LAN; check the VLAN and the switch port, or change " + pl.interfaceField(a)
+	}
+	return text + " (finding " + string(id) + ")"
 }
 
 // explainByNode returns one sentence for each distinct, non-empty result of explain, with the

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -39,7 +40,7 @@ import (
 const hostAdvice = "ip address del"
 
 // A fakeDaemon is a quorate cluster of three nodes. It keeps each group on its owner if it may, and
-// otherwise assigns it to the first node whose priority is not 0.
+// otherwise assigns it to the first node with a link whose priority is not 0.
 type fakeDaemon struct {
 	doc       fsm.Document
 	owners    map[string]string
@@ -54,6 +55,10 @@ type fakeDaemon struct {
 	down      netip.Prefix // VIPs that no node can bring up
 	unfit     string       // the reason that the nodes report for those VIPs
 	moved     bool         // groups got their owners through a move
+
+	noLink     []string                 // nodes whose interface has no carrier
+	interfaces map[string]string        // the interface of each node, if it is not eth0
+	editStatus func(*nodestatus.Status) // changes each status, unless it is nil
 
 	votePriorities map[string]fsm.VotePriority
 	voteRequests   int
@@ -70,6 +75,7 @@ func (d *fakeDaemon) Status(context.Context) (nodestatus.Status, error) {
 		})
 	}
 	for _, g := range d.doc.Groups {
+		d.place(g)
 		v := nodestatus.VIPStatus{
 			Name:      g.Name,
 			Part:      "services",
@@ -83,9 +89,37 @@ func (d *fakeDaemon) Status(context.Context) (nodestatus.Status, error) {
 		if d.moved {
 			v.Reason = fsm.ReasonMove.String()
 		}
+		d.reportLinks(&st, g, &v)
 		st.VIPs = append(st.VIPs, v)
 	}
+	if d.editStatus != nil {
+		d.editStatus(&st)
+	}
 	return st, d.statusErr
+}
+
+// place moves g off an owner that is excluded or has no link, if another node can take it.
+func (d *fakeDaemon) place(g fsm.Group) {
+	eligible := slicesx.Filter(nodes, func(n string) bool { return !g.Excludes(n) && !slices.Contains(d.noLink, n) })
+	if len(eligible) > 0 && !slices.Contains(eligible, d.owners[g.Name]) {
+		d.owners[g.Name] = eligible[0]
+	}
+}
+
+// reportLinks adds the nodes without a link to a status. Like the daemon, it says nothing about a node
+// with priority 0, or about a peer that owns the group.
+func (d *fakeDaemon) reportLinks(st *nodestatus.Status, g fsm.Group, v *nodestatus.VIPStatus) {
+	const reason = "no-carrier"
+	v.Open = v.Open && !slices.Contains(d.noLink, v.Owner)
+	for i := range st.Members {
+		switch m := &st.Members[i]; {
+		case !slices.Contains(d.noLink, m.Name), g.Excludes(m.Name):
+		case m.Name == st.Node:
+			v.ProblemCode, v.Problem = reason, hostAdvice
+		case m.Name != v.Owner:
+			m.Ineligible = map[string][]string{reason: append(m.Ineligible[reason], g.Name)}
+		}
+	}
 }
 
 func (d *fakeDaemon) Apply(ctx context.Context, req api.ApplyRequest) (api.Applied, error) {
@@ -101,15 +135,12 @@ func (d *fakeDaemon) Apply(ctx context.Context, req api.ApplyRequest) (api.Appli
 	for _, g := range doc.Groups {
 		allowed := slicesx.Filter(nodes, func(n string) bool { p, listed := g.Priority[n]; return !listed || p > 0 })
 		owners[g.Name] = d.owners[g.Name]
-		if len(allowed) > 0 && !slices.Contains(allowed, owners[g.Name]) {
-			owners[g.Name] = allowed[0]
-		}
 		if addr := g.Addresses[0].Addr().String(); addr == d.onHost {
 			key := fmt.Sprintf("vips.%s.addresses[%s]", g.Name, addr)
 			refused = append(refused, api.KeyError{Node: "n1", Key: key, Code: config.CodeAddressInUse, Text: hostAdvice})
 		}
 		for _, n := range allowed {
-			if g.Interface != "" && g.Interface != "eth0" {
+			if g.Interface != "" && g.Interface != cmp.Or(d.interfaces[n], "eth0") {
 				key := "vips." + g.Name + ".interface"
 				refused = append(refused,
 					api.KeyError{Node: n, Key: key, Code: config.CodeNoInterface, Text: hostAdvice})
@@ -126,13 +157,16 @@ func (d *fakeDaemon) Apply(ctx context.Context, req api.ApplyRequest) (api.Appli
 	}
 	d.doc = doc
 	d.owners = owners
+	for _, g := range doc.Groups {
+		d.place(g)
+	}
 	d.revision++
 	return api.Applied{Revision: d.revision}, nil
 }
 
 func (d *fakeDaemon) Explain(context.Context, string) (e fsm.Explanation, err error) {
 	for _, n := range nodes {
-		c := fsm.Candidate{Name: n, Fit: true, Score: fsm.DefaultNodePriority}
+		c := fsm.Candidate{Name: n, Fit: !slices.Contains(d.noLink, n), Score: fsm.DefaultNodePriority}
 		if slices.Contains(d.unhealthy, n) {
 			c.Score = 1
 		}

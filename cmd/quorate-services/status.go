@@ -18,6 +18,8 @@ import (
 	"github.com/quorate/quorate/cmd/quorate-services/internal/object"
 	"github.com/quorate/quorate/cmd/quorate-services/internal/service"
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
@@ -34,8 +36,8 @@ type statusUpdate struct {
 // A statusPass computes the statuses of the Services in one reconcile pass.
 type statusPass struct {
 	*controller
-	plan             *plan
-	groupsByAddr     map[netip.Addr]nodestatus.VIPStatus
+	plan *plan
+	groupStates
 	nextDownSince    map[netip.Addr]time.Time
 	nextExplanations map[string]explanation
 	explained        bool // the daemon was asked to explain a group in this pass
@@ -43,6 +45,22 @@ type statusPass struct {
 
 	updates []statusUpdate
 	up      map[types.NamespacedName]bool // whether clients can reach each managed Service
+}
+
+// groupStates holds what the daemon reports about the groups.
+type groupStates struct {
+	groupsByAddr map[netip.Addr]nodestatus.VIPStatus
+	outages      map[string]finding.ID // by group name
+}
+
+func newGroupStates(st nodestatus.Status) groupStates {
+	return groupStates{indexGroups(st), diagnose.Outages(st)}
+}
+
+// isReachable reports whether a node holds the VIP a, and the daemon reports no outage for its group.
+func (s groupStates) isReachable(a netip.Addr) bool {
+	v := s.groupsByAddr[a]
+	return v.Open && s.outages[v.Name] == ""
 }
 
 func indexGroups(st nodestatus.Status) map[netip.Addr]nodestatus.VIPStatus {
@@ -62,7 +80,7 @@ func (c *controller) computeStatuses(
 	p := &statusPass{
 		controller:       c,
 		plan:             pl,
-		groupsByAddr:     indexGroups(st),
+		groupStates:      newGroupStates(st),
 		nextDownSince:    map[netip.Addr]time.Time{},
 		nextExplanations: map[string]explanation{},
 		up:               map[types.NamespacedName]bool{},
@@ -151,11 +169,10 @@ func setCondition(s *corev1.Service, status metav1.ConditionStatus, reason, mess
 	return event{corev1.EventTypeWarning, reason, message}
 }
 
-// isUp reports whether a node serves the VIP a and can forward the Service's traffic.
+// isUp reports whether clients reach the VIP a, on a node that can forward the Service's traffic.
 func (p *statusPass) isUp(cl *claim, a netip.Addr) bool {
-	v := p.groupsByAddr[a]
-	reason, _ := p.plan.forwardingProblem(cl.svc, v.Owner)
-	return v.Open && reason == ""
+	reason, _ := p.plan.forwardingProblem(cl.svc, p.groupsByAddr[a].Owner)
+	return p.isReachable(a) && reason == ""
 }
 
 // forwardingProblem returns why the node cannot forward a Service's traffic, as the reason of a
@@ -172,8 +189,8 @@ func (pl *plan) forwardingProblem(s *corev1.Service, node string) (reason, text 
 }
 
 // isOverdue reports whether the VIP a has been down for longer than a start or a move takes.
-func (p *statusPass) isOverdue(a netip.Addr) bool {
-	since, down := p.downSince[a]
+func (c *controller) isOverdue(a netip.Addr) bool {
+	since, down := c.downSince[a]
 	return down && time.Since(since) >= waitTimeout
 }
 
@@ -184,10 +201,8 @@ func (p *statusPass) reportDown(ctx context.Context, cl *claim, a netip.Addr) {
 	p.pending = p.pending || !overdue
 	v := p.groupsByAddr[a]
 	if v.Open {
-		if reason, text := p.plan.forwardingProblem(cl.svc, v.Owner); overdue && cl.reason == "" {
-			others := slicesx.Filter(p.plan.members, func(m string) bool { return m != v.Owner })
-			text += p.plan.explainByNode(others, func(m string) string { return p.plan.explainExclusion(a, m) })
-			cl.setProblem(reason, "VIP %s is on node %s, which %s", a, p.plan.nodeName(v.Owner), text)
+		if overdue && cl.reason == "" {
+			p.reportOwner(cl, a)
 		}
 		return
 	}
@@ -216,16 +231,28 @@ func (p *statusPass) reportDown(ctx context.Context, cl *claim, a netip.Addr) {
 	}
 }
 
+// reportOwner records why the VIP a is down although its owner holds it.
+func (p *statusPass) reportOwner(cl *claim, a netip.Addr) {
+	v := p.groupsByAddr[a]
+	reason, text := p.plan.forwardingProblem(cl.svc, v.Owner)
+	if reason == "" {
+		reason, text = "Unanswered", p.plan.explainOutage(a, p.outages[v.Name])
+	}
+	others := slicesx.Filter(p.plan.members, func(m string) bool { return m != v.Owner })
+	text += p.plan.explainByNode(others, func(m string) string { return p.plan.explainExclusion(a, m) })
+	cl.setProblem(reason, "VIP %s is on node %s, which %s", a, p.plan.nodeName(v.Owner), text)
+}
+
 // reportOutage sets the condition to False for each managed Service that has no VIP, or whose VIPs
 // are not all up in st. It changes no address, so it needs no plan.
 func (c *controller) reportOutage(ctx context.Context, st nodestatus.Status, reason, message string) error {
-	groups := indexGroups(st)
+	groups := newGroupStates(st)
 	up := map[types.NamespacedName]bool{}
 	var updates []statusUpdate
 	for _, s := range slicesx.Filter(listCached[corev1.Service](c.allServices), c.managesService) {
 		published := service.PublishedAddrs(s)
 		up[namespacedName(s)] = len(published) > 0 &&
-			!slices.ContainsFunc(published, func(a netip.Addr) bool { return !groups[a].Open })
+			!slices.ContainsFunc(published, func(a netip.Addr) bool { return !groups.isReachable(a) })
 		if up[namespacedName(s)] {
 			continue
 		}
