@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 	"strings"
 	"time"
 
@@ -94,9 +93,7 @@ func (c *controller) recordRefusals(pl *plan, all []group, keys []api.KeyError) 
 			// VIP keeps it. Exclude the VIP on all nodes as well.
 			exclude(placementKey{addr: g.addr}, rejection)
 		}
-		if !slices.ContainsFunc(pl.members, func(n string) bool {
-			return !slices.Contains(g.excludedNodes, n) && c.refusals[placementKey{g.addr, g.Interface, n}].reason == ""
-		}) {
+		if pl.isRefusedEverywhere(g) {
 			reason = "was rejected by every node: " + reason
 			exclude(g.addr, reason)
 			for _, s := range g.services {

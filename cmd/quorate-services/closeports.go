@@ -39,14 +39,14 @@ type lateMember struct {
 // confirmedBy returns the ID of the last request that a member has confirmed.
 func (c *stateCache) confirmedBy(member string) string { return c.data[confirmationPrefix+member] }
 
-// arpInterfaces returns the interfaces to which ARP is confined for each VIP, or nil if unknown.
-func (c *stateCache) arpInterfaces() map[netip.Addr][]string {
+// arpInterfaces returns the interfaces to which a member confines ARP for each VIP, or nil if unknown.
+func (c *stateCache) arpInterfaces(member string) map[netip.Addr][]string {
 	if c.interfaces == nil {
 		return nil
 	}
-	byVIP := make(map[netip.Addr][]string, len(c.interfaces))
-	for vip, interfaces := range c.interfaces {
-		byVIP[vip] = interfaces.ARP
+	byVIP := make(map[netip.Addr][]string, len(c.interfaces.Interfaces))
+	for vip := range c.interfaces.Interfaces {
+		byVIP[vip] = c.interfaces.arpOn(vip, member)
 	}
 	return byVIP
 }
@@ -72,7 +72,7 @@ func (c *controller) fulfillRequest(ctx context.Context, st nodestatus.Status, r
 		Request:       request,
 		Services:      listCached[corev1.Service](c.allServices),
 		ServicesKnown: known,
-		ARPInterfaces: c.watchedState.arpInterfaces(),
+		ARPInterfaces: c.watchedState.arpInterfaces(st.Node),
 	})
 	if err != nil {
 		return err

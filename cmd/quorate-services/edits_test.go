@@ -1,15 +1,12 @@
 package main
 
 import (
-	"fmt"
 	"maps"
 	"net/http"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/quorate/quorate/cmd/quorate-services/internal/service"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -200,15 +197,7 @@ func TestARPInterfaces(t *testing.T) {
 		f.putAdvertisement("interfaces: " + tt.first)
 		f.put("l2advertisements", "L2Advertisement", "metallb-system", "second", "interfaces: "+tt.second)
 		f.settle()
-		// Read the state as the instances on the other nodes do.
-		watched := &optionalCache{newStore(), func() bool { return true }}
-		must.Do(t, watched.Add(&corev1.ConfigMap{
-			ObjectMeta: metav1.ObjectMeta{ResourceVersion: "1"},
-			Data:       map[string]string{stateKey: f.savedText},
-		}))
-		var cached stateCache
-		cached.refresh(watched)
-		if got := fmt.Sprint(cached.interfaces[service.PublishedAddrs(web)[0]].ARP); got != tt.want {
+		if got := f.arpInterfaces(web, "n1"); got != tt.want {
 			t.Errorf("with advertisements on %s and %s, ARP interfaces of the VIP = %s, want %s",
 				tt.first, tt.second, got, tt.want)
 		}

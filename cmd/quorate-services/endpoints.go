@@ -139,7 +139,11 @@ func (pl *plan) nodesWithEndpoints(g *group) []string {
 // cordoned or is not the preferred node. It returns nil if g should stay, or does not belong to a
 // Local Service.
 func (pl *plan) betterOwners(g *group) []string {
-	best := pl.bestNodes(g, slicesx.Filter(pl.nodesWithEndpoints(g), pl.isUsable))
+	candidates := slicesx.Filter(pl.nodesWithEndpoints(g), pl.isUsable)
+	if eligible := slicesx.Filter(candidates, func(n string) bool { return pl.isEligible(g, n) }); len(eligible) > 0 {
+		candidates = eligible
+	}
+	best := pl.bestNodes(g, candidates)
 	// The daemon does not fail back after a move, such as the one that followed the pod away.
 	awaitsFailback := g.moved && g.owner != g.preferredNode && slices.Contains(best, g.preferredNode)
 	if awaitsFailback && slices.Contains(best, g.owner) {

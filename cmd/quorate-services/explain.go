@@ -73,13 +73,16 @@ func (pl *plan) explainExclusion(a netip.Addr, member string) string {
 		return ""
 	case pl.cannotForward[member] != "":
 		return "the node " + pl.cannotForward[member]
-	case !slices.Contains(placed.selected, member):
+	case !placed.selects(member):
 		return "spec.nodeSelectors of the L2Advertisement does not select the node"
 	case pl.excludedNodes[member]:
 		return "the node has the label " + corev1.LabelNodeExcludeBalancers +
 			"; remove the label, or set --ignore-exclude-lb (Helm value services.ignoreExcludeLB)"
 	case rejection != "":
 		return rejection
+	case !slices.Contains(placed.capable, member):
+		return "spec.interfaces of the node's L2Advertisement lacks " + placed.iface + ", which the other nodes use; " +
+			"interface names can differ only if the VIP is in a subnet of each node"
 	case pl.unreachable[member]:
 		return "the quorate pod is not running or is unreachable"
 	case pl.drained[member]:

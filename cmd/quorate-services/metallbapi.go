@@ -228,7 +228,7 @@ func (c *controller) syncL2Statuses(ctx context.Context, pl *plan) error {
 	g.SetLimit(maxConcurrentWrites)
 	budget := maxWritesPerPass
 	for _, cl := range pl.claims {
-		name, status := cl.l2Status(c.state.Interfaces)
+		name, status := cl.l2Status(c.state.interfaceTable)
 		if cl.owner == "" || obsolete[name] {
 			delete(obsolete, name)
 			continue
@@ -255,20 +255,20 @@ func (c *controller) syncL2Statuses(ctx context.Context, pl *plan) error {
 }
 
 // l2Status returns the name and the status of the Service's ServiceL2Status object. As with MetalLB,
-// the status lists the interfaces to which the advertisements limit the VIPs, and none if there is
-// no limit.
-func (c *claim) l2Status(byVIP map[netip.Addr]vipInterfaces) (name string, status jsonObject) {
+// the status lists the interfaces to which the advertisements limit the VIPs on their node, and none
+// if there is no limit.
+func (c *claim) l2Status(table interfaceTable) (name string, status jsonObject) {
 	name = strings.ToLower("l2-" + c.groupPrefix[strings.LastIndex(c.groupPrefix, "-")+1:] + "-" + c.owner)
 	status = jsonObject{"node": c.owner, "serviceName": c.svc.Name, "serviceNamespace": c.svc.Namespace}
 	var interfaces []string
 	for _, a := range c.addrs {
-		announced, found := byVIP[a]
-		if found && len(announced.ARP) == 0 {
+		_, announced := table.Interfaces[a]
+		names := table.arpOn(a, c.owner)
+		if announced && len(names) == 0 {
 			return name, status
 		}
-		interfaces = append(interfaces, announced.ARP...)
+		interfaces = sortedUnion(interfaces, names)
 	}
-	interfaces = slices.Compact(slices.Sorted(slices.Values(interfaces)))
 	status["interfaces"] = slicesx.Map(interfaces, func(iface string) jsonObject { return jsonObject{"name": iface} })
 	sum := sha256.Sum256(fmt.Append(nil, interfaces))
 	return fmt.Sprintf("%s-%x", name, sum[:3]), status

@@ -84,19 +84,13 @@ func hasCondition(n *corev1.Node, kind corev1.NodeConditionType, status corev1.C
 	})
 }
 
-// vipInterfaces specifies the network interfaces of a VIP.
-type vipInterfaces struct {
-	// The interface that the VIP is added to; empty means the one whose subnet contains the VIP.
-	Interface string `json:"interface,omitempty"`
-	// The only interfaces on which ARP requests for the VIP are answered; empty means all.
-	ARP []string `json:"arp,omitempty"`
-}
-
 // A placement records how the nodes for a VIP were chosen, so that the choice can be explained.
 type placement struct {
-	iface    string
-	selected []string // the members that the advertisements select
-	allowed  []string // those of them that may hold the VIP
+	coverage
+	iface      string
+	capable    []string // the selected members that can use iface
+	allowed    []string // those of them that may hold the VIP
+	passedOver []string // see neededNodes
 }
 
 // placeGroup chooses the interface on which g is announced and the nodes that must never hold it.
@@ -104,27 +98,19 @@ type placement struct {
 // uses it and returns false.
 func (pl *plan) placeGroup(g *group) bool {
 	claims := pl.claimsByAddr[g.addr]
-	var scope pool.Scope
-	anyInterface := false
+	var scopes []*pool.Scope
 	for _, c := range claims {
 		g.services = append(g.services, c.svc)
-		for _, s := range pl.scopesFor(c, g.addr) {
-			scope.Nodes = append(scope.Nodes, s.Nodes...)
-			scope.Interfaces = append(scope.Interfaces, s.Interfaces...)
-			scope.ARPInterfaces = append(scope.ARPInterfaces, s.ARPInterfaces...)
-			anyInterface = anyInterface || len(s.ARPInterfaces) == 0
-		}
+		scopes = append(scopes, pl.scopesFor(c, g.addr)...)
 	}
-	if !anyInterface {
-		g.ARP = slices.Compact(slices.Sorted(slices.Values(scope.ARPInterfaces)))
-	}
-	capable := pl.chooseInterface(g, scope)
-	allowed := pl.selectNodes(g, capable)
-	g.excludedNodes = slicesx.Filter(pl.members, func(n string) bool { return !slices.Contains(allowed, n) })
+	covered := newCoverage(scopes)
+	capable := pl.chooseInterface(g, covered)
+	allowed, passedOver := pl.selectNodes(g, capable)
+	g.excludedNodes = slicesx.Difference(pl.members, allowed)
+	pl.placements[g.addr] = placement{covered, g.Interface, capable, allowed, passedOver}
 
-	pl.placements[g.addr] = placement{g.Interface, scope.Nodes, allowed}
-
-	if len(scope.Nodes) > 0 && pl.refusals[placementKey{addr: g.addr}].reason == "" {
+	if len(covered.byMember) > 0 && pl.refusals[placementKey{addr: g.addr}].reason == "" {
+		pl.warnLeftOut(g.addr)
 		return true
 	}
 	for _, c := range claims {
@@ -180,36 +166,6 @@ func (pl *plan) scopesFor(c *claim, a netip.Addr) []*pool.Scope {
 	return slicesx.Filter(p.Scopes, func(s *pool.Scope) bool { return s.Selects(c.svc) })
 }
 
-// chooseInterface sets g's interface to the one in scope that the most nodes can use, and returns
-// those nodes. If no running node can use any of them, a configured VIP stays on its interface.
-func (pl *plan) chooseInterface(g *group, scope pool.Scope) (capable []string) {
-	nodesFor := func(iface string) []string {
-		return slicesx.Filter(pl.members, func(n string) bool {
-			return slices.Contains(scope.Nodes, n) && pl.refusals[placementKey{g.addr, iface, n}].reason == ""
-		})
-	}
-	for i, iface := range slices.Compact(slices.Sorted(slices.Values(scope.Interfaces))) {
-		if nodes := nodesFor(iface); i == 0 || len(nodes) > len(capable) {
-			g.Interface = iface
-			capable = nodes
-		}
-	}
-	refusedByAll := slices.ContainsFunc(scope.Nodes, pl.isUsable) && !slices.ContainsFunc(capable, pl.isUsable)
-	previous, configured := pl.interfaces[g.addr]
-	if !refusedByAll || !configured || previous.Interface == g.Interface {
-		return capable
-	}
-	for _, c := range pl.claimsByAddr[g.addr] {
-		c.setWarning("InterfaceUnavailable", "no node can use spec.interfaces of the L2Advertisement for VIP %s, "+
-			"so the VIP stays on its previous interface", g.addr)
-	}
-	for _, iface := range scope.Interfaces {
-		pl.unusableInterfaces[iface] = true
-	}
-	g.vipInterfaces = previous
-	return nodesFor(previous.Interface)
-}
-
 func (s *nodeStates) isUsable(node string) bool {
 	return !s.excludedNodes[node] && !s.unreachable[node]
 }
@@ -221,31 +177,32 @@ func (s *nodeStates) isAvoided(g *group, node string) bool {
 }
 
 // selectNodes returns the nodes among capable that may hold g. An avoided node is included only if
-// the Service would be down without it.
-func (pl *plan) selectNodes(g *group, capable []string) []string {
-	needed := pl.bestNodes(g, slicesx.Filter(capable, pl.isUsable))
+// the Service would be down without it. passedOver is the result of neededNodes.
+func (pl *plan) selectNodes(g *group, capable []string) (allowed, passedOver []string) {
+	needed, passedOver := pl.neededNodes(g, capable)
 	local := localBackendsKey(g.services[0]) != ""
-	return slicesx.Filter(capable, func(n string) bool {
+	allowed = slicesx.Filter(capable, func(n string) bool {
 		// The owner of a Local Service is moved by followEndpoints, once another node is ready for
 		// the traffic. Without knowledge of the endpoints, any node may be the only one with a pod.
 		servesLocally := local &&
 			(pl.endpoints == nil || n == g.owner && pl.endpointsOf(g).serving[n])
 		return !pl.excludedNodes[n] && (!pl.isAvoided(g, n) || servesLocally || slices.Contains(needed, n))
 	})
+	return allowed, passedOver
 }
 
-// bestNodes returns those of the usable nodes that are best suited to hold g. For a Service with
-// the Local traffic policy, having an endpoint outranks not being cordoned.
-func (pl *plan) bestNodes(g *group, usable []string) []string {
+// bestNodes returns those of the nodes that are best suited to hold g. For a Service with the Local
+// traffic policy, having an endpoint outranks not being cordoned.
+func (pl *plan) bestNodes(g *group, nodes []string) []string {
 	endpoints := pl.endpointsOf(g)
 	for _, preferred := range []func(string) bool{
 		func(n string) bool { return endpoints.ready[n] },
 		func(n string) bool { return endpoints.serving[n] },
 		func(n string) bool { return !pl.isAvoided(g, n) },
 	} {
-		if subset := slicesx.Filter(usable, preferred); len(subset) > 0 {
-			usable = subset
+		if subset := slicesx.Filter(nodes, preferred); len(subset) > 0 {
+			nodes = subset
 		}
 	}
-	return usable
+	return nodes
 }

@@ -31,7 +31,9 @@ type savedState struct {
 	pool.Config
 	Sharers map[types.UID]sharer `json:"sharers,omitempty"`
 	// Every instance reads the interfaces, to write its host's ARP rules.
-	Interfaces map[netip.Addr]vipInterfaces `json:"interfaces,omitempty"`
+	interfaceTable
+	// The VIPs for which members are passed over for an avoided one; see neededNodes.
+	LastResorts map[netip.Addr]bool `json:"lastResorts,omitempty"`
 	// Every instance reads the latest request, to close the ports of new VIPs.
 	Close firewall.CloseRequest `json:"close,omitzero"`
 }
@@ -63,10 +65,8 @@ func (c *controller) loadState(ctx context.Context) error {
 // saveState records the outcome of an applied plan, and stores the state if it has changed.
 func (c *controller) saveState(ctx context.Context, pl *plan, groups []group) error {
 	c.state.Sharers = pl.nextSharers()
-	c.state.Interfaces = map[netip.Addr]vipInterfaces{}
-	for _, g := range groups {
-		c.state.Interfaces[g.addr] = g.vipInterfaces
-	}
+	c.state.interfaceTable = newInterfaceTable(groups)
+	c.recordPassedOver(pl)
 	return c.writeState(ctx)
 }
 
@@ -98,7 +98,7 @@ func (c *controller) watchState(ctx context.Context) *optionalCache {
 // A stateCache holds what every instance needs from the watched ConfigMap.
 type stateCache struct {
 	data       map[string]string
-	interfaces map[netip.Addr]vipInterfaces // nil if they are not known
+	interfaces *interfaceTable // nil if they are not known
 	request    firewall.CloseRequest
 }
 
@@ -113,9 +113,9 @@ func (c *stateCache) refresh(watched *optionalCache) {
 		if unchanged {
 			continue
 		}
-		state := savedState{Interfaces: map[netip.Addr]vipInterfaces{}}
+		var state savedState
 		if err := json.Unmarshal([]byte(cm.Data[stateKey]), &state); err == nil {
-			c.interfaces = state.Interfaces
+			c.interfaces = &state.interfaceTable
 			c.request = state.Close
 		}
 	}
