@@ -72,7 +72,7 @@ func startPodLabOfSize(t *testing.T, size int, releases ...string) *podLab {
 			t.Fatalf("%v; install micromamba, or set KUBE to a directory with Kubernetes and Helm", err)
 		}
 	}
-	l := lab.NewForTest(t)
+	l := lab.NewForTestOnDisk(t)
 	p := &podLab{t: t, lab: l, dir: l.Dir(), path: "PATH=" + *programs + ":" + *runtimePath + ":" + os.Getenv("PATH")}
 	p.api = must.Get(l.AddHost("api", 110))(t)
 	p.client = must.Get(l.AddHost("client", 111))(t)

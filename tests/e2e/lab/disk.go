@@ -137,24 +137,30 @@ func (d *Disk) fillerPath() string { return filepath.Join(d.path, "filler") }
 
 // cleanUpStaleDisks unmounts the disks that killed test runs left mounted.
 func cleanUpStaleDisks() error {
-	table, err := os.ReadFile("/proc/self/mounts")
-	if err != nil {
-		return fmt.Errorf("list mounts: %w", err)
-	}
-	var errs []error
-	for line := range strings.Lines(string(table)) {
-		fields := strings.Fields(line)
-		// Skips namespace mounts, which have similar names.
-		if len(fields) < 3 || fields[2] != "ext4" {
-			continue
-		}
-		pid, ok := creatorPID(filepath.Base(fields[1]))
-		if !ok || isAlive(pid) {
-			continue
-		}
-		d := &Disk{path: fields[1]}
+	stale, err := staleMounts("ext4")
+	errs := []error{err}
+	for _, path := range stale {
+		d := &Disk{path: path}
 		_ = d.Thaw() // fails harmlessly unless the disk is frozen
 		errs = append(errs, d.unmount())
 	}
 	return errors.Join(errs...)
+}
+
+// staleMounts returns the mount points of a file system type that are named after a process that has exited.
+func staleMounts(fsType string) (paths []string, err error) {
+	table, err := os.ReadFile("/proc/self/mounts")
+	if err != nil {
+		return nil, fmt.Errorf("list mounts: %w", err)
+	}
+	for line := range strings.Lines(string(table)) {
+		fields := strings.Fields(line)
+		if len(fields) < 3 || fields[2] != fsType {
+			continue
+		}
+		if pid, ok := creatorPID(filepath.Base(fields[1])); ok && !isAlive(pid) {
+			paths = append(paths, fields[1])
+		}
+	}
+	return paths, nil
 }

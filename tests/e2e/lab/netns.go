@@ -109,7 +109,7 @@ func CleanUpStale() ([]string, error) {
 		return nil, fmt.Errorf("list network namespaces: %w", err)
 	}
 	var removed []string
-	errs := []error{cleanUpStaleDisks(), cleanUpStaleFRR()}
+	errs := []error{cleanUpStaleDisks(), cleanUpStaleMemoryDirs(), cleanUpStaleFRR()}
 	for _, e := range entries {
 		pid, ok := creatorPID(e.Name())
 		if !ok || isAlive(pid) {

@@ -193,7 +193,8 @@ const memoryHeadroom = 32 << 20 // bytes
 // cache, so that the kernel must reclaim memory for each allocation of the daemon.
 func exhaustMemory(ctx context.Context, inj *Injection) (func() error, error) {
 	n := inj.Node
-	path := filepath.Join(inj.Cluster.Lab.dir, "long")
+	// The lab's directory may be a tmpfs, whose pages the kernel cannot evict.
+	path := filepath.Join(os.TempDir(), inj.Cluster.Lab.id+"-uncached")
 	err := errors.Join(createUncachedFile(path, 4*memoryHeadroom), n.memory.LimitHeadroom(memoryHeadroom))
 	if err != nil {
 		return nil, err

@@ -9,32 +9,60 @@ import (
 	"testing"
 
 	"github.com/quorate/quorate/tests/testutil/eventually"
+	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 // NewForTest cleans up after killed test runs, and returns a lab that is closed when the test ends.
 // The lab's directory is kept if the test fails. NewForTest skips the test unless it runs as root.
 // The test fails when it ends if two nodes of a Cluster have ever served a VIP at once.
+//
+// The directory is in memory while the test runs. The daemons measure their disks, and their timeouts
+// and findings depend on the result, so the machine's own disk must not take part in a test.
 func NewForTest(t testing.TB) *Lab {
+	t.Helper()
+	prepareMachine(t)
+	dir := must.Get(newMemoryDir())(t)
+	t.Cleanup(func() {
+		if t.Failed() {
+			must.Do(t, persistMemoryDir(dir))
+		} else {
+			must.Do(t, removeMemoryDir(dir))
+		}
+	})
+	return newForTest(t, dir)
+}
+
+// NewForTestOnDisk is like NewForTest for a test whose files are too large for memory.
+func NewForTestOnDisk(t testing.TB) *Lab {
+	t.Helper()
+	prepareMachine(t)
+	dir := must.Get(os.MkdirTemp("", "quorate-lab-"))(t)
+	t.Cleanup(func() {
+		if !t.Failed() {
+			must.Do(t, os.RemoveAll(dir))
+		}
+	})
+	return newForTest(t, dir)
+}
+
+func prepareMachine(t testing.TB) {
 	t.Helper()
 	if os.Geteuid() != 0 {
 		t.Skip("this test creates network namespaces and needs root")
 	}
-	if _, err := CleanUpStale(); err != nil {
-		t.Fatal(err)
-	}
-	l, err := New(Options{OnRetry: func(err error) { eventually.RecordRetry(t, "%v", err) }})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.Get(CleanUpStale())(t)
+}
+
+func newForTest(t testing.TB, dir string) *Lab {
+	t.Helper()
+	l := must.Get(New(Options{Dir: dir, OnRetry: func(err error) { eventually.RecordRetry(t, "%v", err) }}))(t)
 	t.Cleanup(func() {
 		l.checkClusters(t)
 		if err := l.Close(); err != nil {
 			t.Error(err)
 		}
 		if t.Failed() {
-			t.Logf("logs and configurations: %s", l.dir)
-		} else if err := os.RemoveAll(l.dir); err != nil {
-			t.Error(err)
+			t.Logf("logs and configurations: %s", dir)
 		}
 	})
 	return l

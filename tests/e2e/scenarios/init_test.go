@@ -25,8 +25,7 @@ func TestInit(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	binary := must.Get(buildQuorate())(t)
-	l := must.Get(lab.New(lab.Options{Dir: t.TempDir()}))(t)
-	t.Cleanup(func() { must.Do(t, l.Close()) })
+	l := lab.NewForTest(t)
 	var hosts []*lab.Host
 	for n := 1; n <= 3; n++ {
 		h := must.Get(l.AddHost(fmt.Sprintf("n%d", n), n))(t)
