@@ -22,7 +22,7 @@ import (
 
 // withHealthyCluster runs f on a settled cluster of each topology.
 func withHealthyCluster(t *testing.T, f func(c *testCluster)) {
-	for _, topo := range topologies {
+	for _, topo := range topologiesFor(t.Name()) {
 		for s := range seedRange(max(1, numSeeds()/longSeeds)) {
 			t.Run(fmt.Sprint(topo.name, "/", s), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {

@@ -3,3 +3,5 @@
 package bubble
 
 const longSeeds = 10
+
+func topologiesFor(string) []topology { return topologies }

@@ -45,9 +45,11 @@ var (
 // unraced maps tests to their packages. These tests are so large that the race detector would make
 // them too slow. Other tests of the same packages cover their concurrency.
 var unraced = map[string]string{
-	"TestCompaction":          "./election/raftnode",
-	"TestFloodDelaysNoAdvert": "./internal/announce/vrrpspeaker",
-	"TestLargeDocuments":      "./internal/witness/server",
+	"TestCompaction":              "./election/raftnode",
+	"TestFloodDelaysNoAdvert":     "./internal/announce/vrrpspeaker",
+	"TestSameBehaviorAsRelease":   "./vipctl/fence",
+	"TestOnlyStricterThanRelease": "./vipctl/fence",
+	"TestLargeDocuments":          "./internal/witness/server",
 }
 
 // shortPlan returns the phases of make test. The cluster of the smoke test has a long lease and
