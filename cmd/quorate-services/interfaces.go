@@ -142,8 +142,11 @@ func (pl *plan) chooseInterface(g *group, c coverage) (capable []string) {
 	for i, iface := range c.choices {
 		nodes := pl.capableNodes(g.addr, c, iface)
 		usable := slices.ContainsFunc(nodes, pl.isUsable)
-		if i == 0 || usable && !works || usable == works && len(nodes) > len(capable) {
-			g.Interface, capable, works = iface, nodes, usable
+		isBetter := usable && !works || usable == works && len(nodes) > len(capable)
+		if i == 0 || isBetter {
+			g.Interface = iface
+			capable = nodes
+			works = usable
 		}
 	}
 	selected := slicesx.Filter(pl.members, c.selects)

@@ -236,7 +236,8 @@ func (p *statusPass) reportOwner(cl *claim, a netip.Addr) {
 	v := p.groupsByAddr[a]
 	reason, text := p.plan.forwardingProblem(cl.svc, v.Owner)
 	if reason == "" {
-		reason, text = "Unanswered", p.plan.explainOutage(a, p.outages[v.Name])
+		reason = "Unanswered"
+		text = p.plan.explainOutage(a, p.outages[v.Name])
 	}
 	others := slicesx.Filter(p.plan.members, func(m string) bool { return m != v.Owner })
 	text += p.plan.explainByNode(others, func(m string) string { return p.plan.explainExclusion(a, m) })
