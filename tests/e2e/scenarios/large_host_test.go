@@ -23,10 +23,13 @@ func TestOwnerDoesNotListTheHost(t *testing.T) {
 		runIP(t, owner.Host, "addr", "add", fmt.Sprintf("198.51.100.%d/32", i), "dev", "lo")
 	}
 	pid := owner.Process().Pid()
+	const scanInterval = 5 * time.Second
 
 	takeover := dumptrace.OfProcess(t, pid, func() {
 		moveEdge(t, c, owner)
 		waitForEdgeResources(t, c, owner, 5*time.Second)
+		// The daemon reacts to its own new addresses and routes with further dumps, which are no idle work.
+		time.Sleep(scanInterval)
 	})
 	if takeover.Routes != 0 || takeover.Addresses == 0 {
 		t.Errorf("dumps during a takeover = %+v, want some of addresses and none of routes", takeover)
@@ -39,10 +42,10 @@ func TestOwnerDoesNotListTheHost(t *testing.T) {
 			time.Sleep(time.Second)
 		}
 	})
-	// Only the fence lists interfaces and addresses, every 5 s and once for the takeover. The caches
-	// can expire once.
+	// Only the work for the fence lists interfaces and addresses. Its timers are not aligned, so the
+	// trace can include a part of one more interval at each end. The caches can expire once.
 	const linkDumpsPerScan, addressDumpsPerScan = 3, 4
-	scans := int(time.Since(start)/(5*time.Second)) + 2
+	scans := int(time.Since(start)/scanInterval) + 2
 	want := dumptrace.Counts{Rules: 2, Links: scans * linkDumpsPerScan, Addresses: scans*addressDumpsPerScan + 1}
 	if idle.Routes > 0 || idle.Rules > want.Rules || idle.Links > want.Links || idle.Addresses > want.Addresses {
 		t.Errorf("dumps of an idle owner = %+v, want at most %+v", idle, want)
