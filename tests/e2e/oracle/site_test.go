@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -124,7 +125,18 @@ func (s *site) startImported() {
 	s.servers[0].quorate("status", "--wait", "2m")
 }
 
-// startBoth starts the daemons. n1 gets a head start, so that it is the first master with nopreempt too.
+// makeFirstOwner gives the group web to n1. A head start does not ensure that: the cluster forms when both
+// daemons run, and passes over a node that has not yet had a reply on the LAN while its peer has.
+func (s *site) makeFirstOwner() {
+	s.t.Helper()
+	n1 := s.servers[0]
+	if !slices.Contains(s.observe().Holding[lab.VIP4.Addr().String()], n1.Name) {
+		n1.quorate("move", "web", n1.Name)
+	}
+}
+
+// startBoth starts the daemons. n1 gets a head start, so that it is keepalived's first master with
+// nopreempt too.
 func (s *site) startBoth(start func(*server)) {
 	start(s.servers[0])
 	time.Sleep(time.Second)
