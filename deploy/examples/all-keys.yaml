@@ -11,15 +11,15 @@ cluster: prod
 # directory) that first used it. (unique in the cluster; default: the hostname)
 node: n1
 
-# The node address: the IP address and port (TCP and UDP) on which this node listens for other
-# nodes. (an entry of peers and an address of this host; not a VIP; default: the entry of peers that
-# belongs to this host)
+# The node address: the IP address and port (TCP and UDP, by default 7950) on which this node
+# listens for other nodes. (an entry of peers and an address of this host; not a VIP; default: the
+# entry of peers that belongs to this host)
 address: 10.0.0.1:7950
 
 # The addresses of all nodes, including this one. They are used to form the cluster and later to
-# find it. Two nodes need a witness, because one of two is not a majority. (required; 1 to 128
-# entries, but to form a cluster at most 7, and 2 only with a witness; all IPv4 or all IPv6; no
-# hostnames)
+# find it. The default port is 7950. Two nodes need a witness, because one of two is not a majority.
+# (required; 1 to 128 entries, but to form a cluster at most 7, and 2 only with a witness; all IPv4
+# or all IPv6; no hostnames)
 peers: [10.0.0.1:7950, 10.0.0.2:7950, 10.0.0.3:7950]
 
 # A second network between the nodes. The cluster keeps working if either network fails. (contains

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"unicode/utf16"
@@ -65,7 +66,13 @@ func badFiles() map[string]string {
 		"tag-python": strings.Replace(goodFile, "prod", "!!python/object/apply:os.system [id]", 1),
 		"yaml-1.1": "%YAML 1.1\n---\n" +
 			strings.Replace(goodFile, "    addresses", "    vmac: yes\n    addresses", 1),
-		"billion-laughs": "a: &a [x,x]\nb: &b [*a,*a]\nc: &c [*b,*b]\n",
+		"billion-laughs":       aliasBomb(64),
+		"alias-in-itself":      goodFile + "hooks: &h {active: [*h]}\n",
+		"alias-to-root":        "&all\n" + goodFile + "hooks: *all\n",
+		"password-alias":       goodFile + "    vrrp: {id: 51, version: 2, password: *s3cret}\n",
+		"password-anchor":      goodFile + "    vrrp: {id: 51, version: 2, password: &s3cret }\n",
+		"yaml-2.0":             "%YAML 2.0\n---\n" + goodFile,
+		"document-after-blank": goodFile + "---\n---\nlease: 3s\n",
 		"json": `{"cluster": "prod", "peers": ["10.0.0.1:7950"], "key_file": "/k", ` +
 			`"vips": {"web": {"addresses": ["10.0.0.200"]}}}`,
 		"html": "<!DOCTYPE html>\n<html><body>404 Not Found</body></html>\n",
@@ -76,6 +83,15 @@ func badFiles() map[string]string {
 		"merge-conflict": "cluster: prod\n<<<<<<< HEAD\npeers: [10.0.0.1:7950]\n=======\npeers: [10.0.0.2:7950]\n" +
 			">>>>>>> theirs\n",
 	}
+}
+
+// aliasBomb returns a file whose expanded size doubles with each of its lines.
+func aliasBomb(lines int) string {
+	text := "a0: &a0 [x, x]\n"
+	for i := 1; i < lines; i++ {
+		text += fmt.Sprintf("a%d: &a%[1]d [*a%d, *a%[2]d]\n", i, i-1)
+	}
+	return text
 }
 
 func nestedLines(depth int) string {
@@ -117,6 +133,10 @@ func TestUnusualEncodingsAreAccepted(t *testing.T) {
 		"comments in GBK":    "# \xb1\xb8\xbb\xfa\n" + strings.ReplaceAll(goodFile, "\n", " # \xd6\xf7\n"),
 		"comment in Latin-1": strings.Replace(goodFile, "prod", "\"prod\" # f\xfcr's", 1),
 		"document markers":   "---\n" + goodFile + "...\n",
+		"YAML 1.1":           "%YAML 1.1\n---\n" + goodFile,
+		"YAML 1.2":           "# managed\r\n\r\n%YAML 1.2 # note\r\n---\r\n" + goodFile,
+		"a final separator":  "---\n" + goodFile + "---",
+		"blank documents":    "---\n# header\n---\n" + goodFile + "---\n# end\n...\n---\n",
 		"tabs after values":  strings.ReplaceAll(goodFile, "\n", "\t# note\n"),
 	} {
 		if _, err := testHost().Parse("x.yaml", []byte(text)); err != nil {

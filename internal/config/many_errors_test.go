@@ -44,7 +44,12 @@ func TestManyErrorsAreCheap(t *testing.T) {
 		"invalid words in a list": {"vips: {web: {addresses: '" + numbered(n, "x ") + "'}}", tooMany},
 		"unknown keys":            {numbered(n, "key#: 1\n"), tooMany},
 		"missing keys":            {"vips: {" + numbered(n, "g#: {},") + "}", tooMany},
-		"aliases":                 {"a: &a [x]\nb: [" + numbered(n, "*a,") + "]", tooMany},
+		"aliases":                 {"vips: {web: {addresses: [&a x, " + numbered(n, "*a,") + "]}}", tooMany},
+		"an alias bomb":           {aliasBomb(64), "with its aliases expanded, the file is larger than"},
+		"aliases of a long text": {
+			"a: &a " + strings.Repeat("x", n) + "\nb: [" + numbered(n, "*a,") + "]",
+			"with its aliases expanded, the file is larger than",
+		},
 		"undefined names": {
 			"checks:\n" + numbered(1000, " check#: {tcp: 'a:1'}\n") + openGroup + "checks: [" + numbered(n, "probe#,") + "]}}",
 			tooMany,
@@ -76,11 +81,16 @@ func TestManyErrorsAreCheap(t *testing.T) {
 func TestValuesAreLimited(t *testing.T) {
 	t.Parallel()
 	const arguments = 250
-	command := " c#: {command: [/a" + strings.Repeat(",a", arguments) + "]}\n"
-	_, err := ParseDocument("f", []byte("vips: {}\nchecks:\n"+numbered(maxValues/arguments, command)))
-	errs, _ := errors.AsType[Errors](err)
-	if want := "the file has more than 150000 values"; len(errs) != 1 || errs[0].Text != want {
-		t.Errorf("ParseDocument(too many values) = %.300v, want only the error %q", err, want)
+	check := "{command: [/a" + strings.Repeat(",a", arguments) + "]}\n"
+	for name, checks := range map[string]string{
+		"written out": numbered(maxValues/arguments, " c#: "+check),
+		"as aliases":  " first: &c " + check + numbered(maxValues/arguments, " c#: *c\n"),
+	} {
+		_, err := ParseDocument("f", []byte("vips: {}\nchecks:\n"+checks))
+		errs, _ := errors.AsType[Errors](err)
+		if want := "the file has more than 150000 values"; len(errs) != 1 || errs[0].Text != want {
+			t.Errorf("ParseDocument(too many values, %s) = %.300v, want only the error %q", name, err, want)
+		}
 	}
 }
 

@@ -2,6 +2,7 @@ package config
 
 import (
 	"bytes"
+	"fmt"
 	"maps"
 	"os"
 	"path/filepath"
@@ -140,10 +141,12 @@ func asJSON(n *yaml.Node) any {
 	switch n.Kind {
 	case yaml.DocumentNode:
 		return asJSON(n.Content[0])
+	case yaml.AliasNode:
+		return asJSON(n.Alias)
 	case yaml.MappingNode:
 		out := map[string]any{}
 		for i := 0; i+1 < len(n.Content); i += 2 {
-			out[n.Content[i].Value] = asJSON(n.Content[i+1])
+			out[fmt.Sprint(asJSON(n.Content[i]))] = asJSON(n.Content[i+1])
 		}
 		return out
 	case yaml.SequenceNode:
@@ -202,7 +205,7 @@ func TestJSONSchema(t *testing.T) {
 		"log-level", "log-format", "fence-unknown", "election-unknown", "election-vrrp", "election-vrrp-placement",
 		"election-vrrp-policy", "election-vrrp-no-vrrp", "election-vrrp-no-id",
 		"announce-bounds", "file-list", "file-scalar", "file-everything-wrong", "typed-list",
-		"addresses-form", "routes-keys", "rules-keys",
+		"addresses-form", "routes-keys", "rules-keys", "null-vips", "null-required",
 	} {
 		if rejected[name] {
 			continue

@@ -234,6 +234,11 @@ func ParseAddrPort(s string) (p netip.AddrPort, text, hint string) {
 	return p, "", ""
 }
 
+// ParseNodeAddress is like ParseAddrPort, but an address without a port has DefaultPort.
+func ParseNodeAddress(s string) (p netip.AddrPort, text, hint string) {
+	return ParseAddrPort(WithDefaultPort(s))
+}
+
 // splitUnbracketed splits an IPv6 address without brackets from a suffix that looks like a port,
 // but could also be the address's last group.
 func splitUnbracketed(s string) (host netip.Addr, port uint16, ok bool) {

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -28,8 +29,8 @@ func NodePos(n *yaml.Node) Pos { return Pos{n.Line, n.Column} }
 const MaxFile = 1 << 20
 
 // Parse parses b, which must contain exactly one YAML document, and returns its root node. On
-// failure it records errors in r and returns nil. It rejects aliases, anchors and merge keys, so
-// that every value has one position and a small file cannot expand into a huge one.
+// failure it records errors in r and returns nil. The result has no aliases, because Parse expands
+// them. It rejects merge keys, which YAML 1.2 does not define.
 func (r *Report) Parse(b []byte) *yaml.Node {
 	if len(b) > MaxFile {
 		r.addFileError(Pos{}, fmt.Sprintf("the file is larger than %d bytes", MaxFile),
@@ -41,30 +42,8 @@ func (r *Report) Parse(b []byte) *yaml.Node {
 	if !ok {
 		return nil
 	}
-	loader, err := yaml.NewLoader(cancellableReader{bytes.NewReader(b), r})
-	if err != nil {
-		r.addFileError(Pos{}, err.Error(), "")
-		return nil
-	}
-	var doc, second yaml.Node
-	if err := loader.Load(&doc); err != nil && !errors.Is(err, io.EOF) {
-		r.addSyntaxError(err)
-		return nil
-	}
-	if err := loader.Load(&second); err == nil {
-		r.addFileError(NodePos(&second), "more than one YAML document",
-			"remove the --- separator and the extra document")
-		return nil
-	} else if !errors.Is(err, io.EOF) {
-		r.addSyntaxError(err)
-		return nil
-	}
-	root := &doc
-	if doc.Kind == yaml.DocumentNode && len(doc.Content) == 1 {
-		root = doc.Content[0]
-	}
-	if root.Kind == yaml.DocumentNode || root.ShortTag() == "!!null" {
-		r.addFileError(Pos{}, "the file is empty", r.EmptyFileHint)
+	root := r.loadDocument(b)
+	if root == nil {
 		return nil
 	}
 	if root.Kind != yaml.MappingNode && r.src.isKeepalivedConf() {
@@ -73,15 +52,63 @@ func (r *Report) Parse(b []byte) *yaml.Node {
 	}
 	before := len(r.errs)
 	r.firstKeyPos = NodePos(root)
-	r.rejectAliases(root)
+	r.rejectTagsAndMerges(root)
 	r.reportFakeSpaces(root)
 	if invalidUTF8 {
 		r.reportInvalidUTF8(root)
 	}
+	r.expandAliases(root, len(b))
 	if len(r.errs) > before {
 		return nil
 	}
 	return root
+}
+
+// version12 matches a file's directive "%YAML 1.2", and captures everything before the last digit.
+var version12 = regexp.MustCompile(`\A((?:[ \t]*(?:#[^\r\n]*)?[\r\n]|%TAG[^\r\n]*[\r\n])*%YAML[ \t]+1\.)2\b`)
+
+// loadDocument returns the root of the only document in b that is not blank. Otherwise it reports an
+// error and returns nil.
+func (r *Report) loadDocument(b []byte) (root *yaml.Node) {
+	// The parser refuses every version but 1.1, although the directive does not change how it reads.
+	b = version12.ReplaceAll(b, []byte("${1}1"))
+	loader, err := yaml.NewLoader(cancellableReader{bytes.NewReader(b), r})
+	if err != nil {
+		r.addFileError(Pos{}, err.Error(), "")
+		return nil
+	}
+	for {
+		var doc yaml.Node
+		if err := loader.Load(&doc); errors.Is(err, io.EOF) {
+			break
+		} else if err != nil {
+			r.addSyntaxError(err)
+			return nil
+		}
+		if len(doc.Content) == 0 || isBlank(doc.Content[0]) {
+			continue
+		}
+		if root != nil {
+			r.addFileError(NodePos(&doc), "more than one YAML document",
+				"remove the --- separator and the extra document")
+			return nil
+		}
+		root = doc.Content[0]
+	}
+	if root == nil || root.ShortTag() == "!!null" {
+		r.addFileError(Pos{}, "the file is empty", r.EmptyFileHint)
+		return nil
+	}
+	return root
+}
+
+// isBlank reports whether nothing is written in the place of n.
+func isBlank(n *yaml.Node) bool { return n.ShortTag() == "!!null" && n.Value == "" }
+
+// IsWrittenNull reports whether n is null and is spelled out. Unlike a blank value, that cannot be
+// the result of wrong indentation or of an unset variable in a template.
+func IsWrittenNull(n *yaml.Node) bool {
+	return n.ShortTag() == "!!null" && (n.Value == "~" || strings.EqualFold(n.Value, "null"))
 }
 
 // A cancellableReader makes the YAML parser fail once the report's caller has cancelled.
@@ -100,15 +127,7 @@ func (c cancellableReader) Read(p []byte) (int, error) {
 // implicitTags lists the tags that YAML assigns to values without an explicit tag.
 var implicitTags = []string{"!!str", "!!int", "!!float", "!!bool", "!!null", "!!map", "!!seq"}
 
-func (r *Report) rejectAliases(n *yaml.Node) {
-	if n.Kind == yaml.AliasNode {
-		r.Add(NodePos(n), "", "aliases are not allowed", "*"+n.Value, "replace the alias with its value")
-		return
-	}
-	if n.Anchor != "" {
-		r.Add(NodePos(n), "", "anchors are not allowed", "&"+n.Anchor,
-			"remove the anchor, and repeat the value where it is needed")
-	}
+func (r *Report) rejectTagsAndMerges(n *yaml.Node) {
 	if n.Style&yaml.TaggedStyle != 0 && !slices.Contains(implicitTags, n.ShortTag()) {
 		r.Add(NodePos(n), "", "tags are not allowed", n.Tag, "remove the tag")
 	}
@@ -116,7 +135,7 @@ func (r *Report) rejectAliases(n *yaml.Node) {
 		r.Add(NodePos(n), "", "merge keys are not allowed", n.Value, "list the keys explicitly")
 	}
 	for _, c := range n.Content {
-		r.rejectAliases(c)
+		r.rejectTagsAndMerges(c)
 	}
 }
 
