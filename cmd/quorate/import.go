@@ -159,11 +159,7 @@ func (f importFlags) options() (keepalived.Options, error) {
 		opt.Witness = token
 	}
 	for _, id := range f.configID {
-		name, value, ok := strings.Cut(id, "=")
-		if !ok {
-			name = ""
-			value = id
-		}
+		name, value := cutNodeName(id)
 		opt.ConfigID[name] = value
 	}
 	for _, s := range f.peers {
@@ -179,17 +175,24 @@ func (f importFlags) options() (keepalived.Options, error) {
 	return opt, nil
 }
 
+// cutNodeName splits an item of a list flag, which has the form [NAME=]VALUE. It removes the spaces
+// around both parts.
+func cutNodeName(item string) (name, value string) {
+	name, value, hasName := strings.Cut(item, "=")
+	if !hasName {
+		return "", strings.TrimSpace(item)
+	}
+	return strings.TrimSpace(name), strings.TrimSpace(value)
+}
+
 // parseImportPeer parses a --peers value of the form [NAME=]ADDRESS[:PORT].
 func parseImportPeer(s string) (p keepalived.Peer, err error) {
-	address := s
-	if name, rest, ok := strings.Cut(s, "="); ok {
-		p.Node = name
-		address = rest
-	}
+	name, address := cutNodeName(s)
+	p.Node = name
 	var problem, hint string
 	p.Address, problem, hint = values.ParseAddrPort(values.WithDefaultPort(address))
 	if problem != "" {
-		return p, usageErrorf("--peers %s: must be [NAME=]ADDRESS[:PORT]; %s", s, hint)
+		return p, usageErrorf("--peers %s: must be [NAME=]ADDRESS[:PORT]; %s", strings.TrimSpace(s), hint)
 	}
 	return p, nil
 }

@@ -53,6 +53,19 @@ func TestImport(t *testing.T) {
 	}
 }
 
+func TestImportListsWithSpaces(t *testing.T) {
+	dir := importDir(t)
+	run := func(peers, ids string) (int, string, string) {
+		return quorate(t, "import", filepath.Join(dir, "n1", "keepalived.conf"),
+			filepath.Join(dir, "n2", "keepalived.conf"), "--peers", peers, "--config-id", ids)
+	}
+	_, want, _ := run("n2=10.0.0.2,n1=10.0.0.1,10.0.0.3", "n1=n2,n2=n1")
+	code, got, stderr := run(" n2 = 10.0.0.2 , n1= 10.0.0.1, 10.0.0.3 ", " n1 = n2, n2 =n1")
+	if code != exitOK || got != want {
+		t.Errorf("import with spaces in the lists: exit %d, output:\n%s%s\nwant exit 0 and:\n%s", code, got, stderr, want)
+	}
+}
+
 // TestImportStrict checks that the most common configurations of a keepalived pair are imported
 // without loss.
 func TestImportStrict(t *testing.T) {
