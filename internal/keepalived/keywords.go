@@ -45,6 +45,9 @@ func (n *node) filterStatements(known grammar.Keywords, scope string, all []*sta
 			n.unneeded = append(n.unneeded, s.keyword())
 		case k.Class == "":
 			n.report(s, Lost, k.StandaloneLoss)
+		case k.Class == LVS && n.balancer.first == nil:
+			n.report(s, LVS, "quorate has no load balancer; the file has no virtual_server, so this matters only if "+
+				"another program configures IPVS")
 		default:
 			n.report(s, k.Class, k.Text)
 		}

@@ -26,8 +26,12 @@ type statement struct {
 func (s *statement) keyword() string { return s.words[0] }
 
 // contains reports whether the block of s has the keyword, even if that is not imported.
-func (s *statement) contains(keyword string) bool {
-	return slices.ContainsFunc(s.block, func(inner *statement) bool { return inner.keyword() == keyword })
+func (s *statement) contains(keyword string) bool { return s.find(keyword) != nil }
+
+// find returns the first statement with the keyword in the block of s, or nil.
+func (s *statement) find(keyword string) *statement {
+	first, _ := slicesx.Find(s.block, func(inner *statement) bool { return inner.keyword() == keyword })
+	return first
 }
 
 // arg returns argument n, counting from 0. It returns "" if there are fewer arguments or s is nil.

@@ -18,7 +18,8 @@ import (
 // Scripts that exist in fsys are read too.
 func (t *translation) reviewScripts(fsys fs.FS, doc fsm.Document) {
 	origins := t.scriptOrigins()
-	for _, p := range installed.Review(fsys, doc) {
+	host := installed.Host{Root: fsys, KeepsKeepalived: t.hasLoadBalancer()}
+	for _, p := range host.Review(doc) {
 		t.report(origins.find(p.Path), Decision, joinHint(p.Text, p.Hint))
 	}
 }

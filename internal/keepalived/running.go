@@ -66,10 +66,23 @@ func addressesFor(root fs.FS, args []string) []netip.Addr {
 	if slices.ContainsFunc(args, withoutVRRP.MatchString) {
 		return nil
 	}
+	source, configID := sourceFor(args)
+	return Addresses(root, source, configID)
+}
+
+// BalancesLoad reports whether keepalived's configuration has a virtual server on the host whose file
+// system is root. keepalived then keeps running beside quorate.
+func BalancesLoad(root fs.FS) bool {
+	args := unitfile.Load(root, unitfile.Keepalived).Command(root)
+	source, configID := sourceFor(args)
+	return readAlone(root, source, configID).balancer.first != nil
+}
+
+// sourceFor returns the configuration file and the config-id of a keepalived that is started with args.
+func sourceFor(args []string) (s Source, configID string) {
 	host, _ := os.Hostname() // keepalived's default config-id
 	file := cmp.Or(flagValue(args, "-f", "--use-file"), "/etc/keepalived/keepalived.conf")
-	configID := cmp.Or(flagValue(args, "-i", "--config-id"), host)
-	return Addresses(root, Source{Path: strings.TrimPrefix(file, "/")}, configID)
+	return Source{Path: strings.TrimPrefix(file, "/")}, cmp.Or(flagValue(args, "-i", "--config-id"), host)
 }
 
 // withoutVRRP matches the flag that starts only the load balancer, also after short flags that take no value.

@@ -130,7 +130,7 @@ func TestExamplesAreNotSuspect(t *testing.T) {
 	for _, file := range must.Get(filepath.Glob(examples + "/*.yaml"))(t) {
 		host := config.Host{Name: func() (string, error) { return "n1", nil }}
 		cfg := must.Get(host.Parse(file, must.Get(os.ReadFile(file))(t)))(t)
-		if got := installed.Review(os.DirFS(root), cfg.Document); len(got) > 0 {
+		if got := (installed.Host{Root: os.DirFS(root)}).Review(cfg.Document); len(got) > 0 {
 			t.Errorf("Review(%s) = %v, want no warnings", file, got)
 		}
 	}

@@ -1,10 +1,13 @@
 package preflight
 
 import (
+	"os"
+
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/config/installed"
 	"github.com/quorate/quorate/internal/finding"
+	"github.com/quorate/quorate/internal/keepalived"
 	"github.com/quorate/quorate/vipctl/fence"
 )
 
@@ -12,7 +15,9 @@ import (
 // work under the daemon. A witness runs neither.
 func (r *Result) checkPrograms(cfg *config.Config) {
 	if cfg.Role == fsm.Member {
-		review := installed.ReviewOnHost(config.WithCommandsOf(cfg.Node, cfg.Document))
+		root := os.DirFS("/")
+		host := installed.Host{Root: root, KeepsKeepalived: keepalived.BalancesLoad(root)}
+		review := host.ReviewOnHost(config.WithCommandsOf(cfg.Node, cfg.Document))
 		r.warnProblems(finding.Program, cfg, review.Unusable...)
 		r.warnProblems(finding.Unknown, cfg, review.Unverified...)
 		r.warnProblems(finding.Script, cfg, review.Suspect...)

@@ -28,9 +28,10 @@ type HostReview struct {
 
 // ReviewOnHost combines Missing with Review for this host's scripts and systemd unit. It also follows
 // symbolic links, and checks that each program can be executed, and that its user is permitted to.
-func ReviewOnHost(doc fsm.Document) HostReview {
-	root := os.DirFS("/")
-	out := HostReview{Suspect: Review(root, doc)}
+// h.Root must be the root directory of this process.
+func (h Host) ReviewOnHost(doc fsm.Document) HostReview {
+	root := h.Root
+	out := HostReview{Suspect: h.Review(doc)}
 	unverified := unverifiableKeys(doc)
 	for _, p := range Missing(doc) {
 		if unverified[p.Path] {

@@ -30,7 +30,7 @@ func TestScriptDefects(t *testing.T) {
 	} {
 		program := filepath.Join(t.TempDir(), "check")
 		must.Do(t, os.WriteFile(program, []byte(body), 0o700))
-		review := ReviewOnHost(commandCheck("", program))
+		review := Host{Root: os.DirFS("/")}.ReviewOnHost(commandCheck("", program))
 		// The host may have a sandbox too, which causes other warnings.
 		unusable := problemsWith(review.Unusable, "cannot be executed")
 		wantProblem(t, body, append(problemsWith(review.Suspect, "/bin/sh runs it"), unusable...), want)

@@ -19,13 +19,15 @@ const (
 const (
 	hintMove     = "move it to /usr/local/bin, or set "
 	hintEditUnit = " with `systemctl edit quorate`"
+
+	unlessBalancer = ", unless keepalived still runs as a load balancer"
 )
 
 var hints = map[remedy]string{
 	fixLeaveHome:     hintMove + protectHome + "=no" + hintEditUnit,
 	fixLeaveTmp:      hintMove + privateTmp + "=no" + hintEditUnit,
-	fixTestService:   "test the service behind the VIP instead, or remove the health check",
-	fixRemoveCommand: "remove that command, unless keepalived still runs as a load balancer",
+	fixTestService:   "test the service behind the VIP instead, or remove the health check" + unlessBalancer,
+	fixRemoveCommand: "remove that command" + unlessBalancer,
 	fixReplaceStop:   "replace that command with `exit 1`",
 	fixExitStatus: "make it exit with a nonzero status when the service is down, " +
 		"or use an http, tcp or process health check",

@@ -12,20 +12,30 @@ import (
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
+// A Host is the machine on which health checks and hooks are reviewed.
+type Host struct {
+	Root fs.FS // its file system
+	// KeepsKeepalived is true if keepalived keeps running beside quorate, as a load balancer.
+	KeepsKeepalived bool
+}
+
 // Review returns warnings about health checks and hooks that depend on keepalived, and about health
-// checks that cannot fail. It reads scripts from root, skips those that are missing, and executes
+// checks that cannot fail. It reads scripts from h.Root, skips those that are missing, and executes
 // nothing.
-func Review(root fs.FS, doc fsm.Document) []config.Problem {
+func (h Host) Review(doc fsm.Document) []config.Problem {
 	var p problemList
+	unwatched := checksOfUnwatchedGroups(doc)
 	// Thousands of groups can share a script, so it is examined once as a check and once as a hook.
 	seen := map[bool]map[string]bool{true: {}, false: {}}
 	for _, a := range doc.Actions() {
 		r := reviewer{problems: &p, key: a.Path, isCheck: strings.HasPrefix(a.Path, "checks.")}
+		r.keepalivedRuns = h.KeepsKeepalived
+		r.stopMovesGroups = h.KeepsKeepalived && !unwatched[checkName(a.Path)]
 		switch action := a.Does.(type) {
 		case fsm.CommandCheck:
-			r.reviewCommand(action, loadSources(root, action.Argv, seen[r.isCheck]))
+			r.reviewCommand(action, loadSources(h.Root, action.Argv, seen[r.isCheck]))
 		case fsm.ProcessOrUnit:
-			if action == "keepalived" || action == "keepalived.service" {
+			if isKeepalived(string(action)) && !h.KeepsKeepalived {
 				r.warn("the health check tests keepalived, so it fails on every node once keepalived is stopped",
 					fixTestService)
 			}
@@ -34,12 +44,44 @@ func Review(root fs.FS, doc fsm.Document) []config.Problem {
 	return p
 }
 
+func isKeepalived(processOrUnit string) bool {
+	return processOrUnit == "keepalived" || processOrUnit == "keepalived.service"
+}
+
+// checkName returns the name of the health check in a key such as checks.web.command.
+func checkName(key string) string {
+	name, _, _ := strings.Cut(strings.TrimPrefix(key, "checks."), ".")
+	return name
+}
+
+// checksOfUnwatchedGroups returns the names of the health checks of all groups that stay on their
+// owner when keepalived stops there.
+func checksOfUnwatchedGroups(doc fsm.Document) map[string]bool {
+	watches := map[string]bool{}
+	for _, c := range doc.Checks {
+		watches[c.Name] = c.Weight == 0 && (isKeepalived(c.Process) || isKeepalived(c.Systemd))
+	}
+	names := map[string]bool{}
+	for _, g := range doc.Groups {
+		if slices.ContainsFunc(g.Checks, func(name string) bool { return watches[name] }) {
+			continue
+		}
+		for _, name := range g.Checks {
+			names[name] = true
+		}
+	}
+	return names
+}
+
 // A reviewer collects the warnings about one health check or hook.
 type reviewer struct {
 	problems *problemList
 	key      string // configuration key of the health check or hook
 	isCheck  bool
 	advised  []remedy // the remedies given so far
+
+	keepalivedRuns  bool // keepalived keeps running as a load balancer
+	stopMovesGroups bool // all groups with this health check move when keepalived stops
 }
 
 // warn adds a warning, unless an earlier one for this key has the same remedy.
@@ -71,7 +113,8 @@ var (
 	nullSignal       = regexp.MustCompile(`\s(?:-0|-s 0)\s`)
 )
 
-// checkKeepalived warns if s controls or tests keepalived, and reports whether it does.
+// checkKeepalived reports whether s controls or tests keepalived, and warns if that no longer has the
+// intended effect.
 func (r *reviewer) checkKeepalived(s source) (found bool) {
 	for _, l := range s.lines {
 		command, ok := slicesx.Find(commandSeparator.Split(l.text, -1), keepalivedUse.MatchString)
@@ -79,11 +122,13 @@ func (r *reviewer) checkKeepalived(s source) (found bool) {
 			continue
 		}
 		found = true
+		failsOver := r.isCheck && stopsProcess.MatchString(command) && !nullSignal.MatchString(command)
 		switch {
+		case failsOver && r.stopMovesGroups, !failsOver && r.keepalivedRuns:
 		case !r.isCheck:
 			r.warn(s.location(l)+" controls or tests keepalived, which no longer manages the VIPs",
 				fixRemoveCommand)
-		case stopsProcess.MatchString(command) && !nullSignal.MatchString(command):
+		case failsOver:
 			r.warn(s.location(l)+" fails over by stopping keepalived, which has no effect on quorate, "+
 				"so the VIP would stay on a node whose service is down",
 				fixReplaceStop)

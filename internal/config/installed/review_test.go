@@ -60,7 +60,7 @@ func TestReviewCheckScript(t *testing.T) {
 		"[ $(ps -C nginx | wc -l) -gt 1 ]":     "",
 	} {
 		root := fstest.MapFS{"opt/c.sh": {Data: []byte("#!/bin/sh\n" + body + "\n")}}
-		wantProblem(t, body, Review(root, commandCheck("", "/opt/c.sh")), want)
+		wantProblem(t, body, Host{Root: root}.Review(commandCheck("", "/opt/c.sh")), want)
 	}
 }
 
@@ -95,11 +95,11 @@ func TestReviewConfiguration(t *testing.T) {
 			"hooks.active: the command controls or tests keepalived"},
 		"hook that succeeds": {hook("systemctl start srv.mount || true"), ""},
 	} {
-		wantProblem(t, name, Review(root, tt.doc), tt.want)
+		wantProblem(t, name, Host{Root: root}.Review(tt.doc), tt.want)
 	}
 	twice := commandCheck("", "/opt/stop.sh")
 	twice.Checks = append(twice.Checks, twice.Checks[0])
-	wantProblem(t, "shared script", Review(root, twice), "stopping keepalived")
+	wantProblem(t, "shared script", Host{Root: root}.Review(twice), "stopping keepalived")
 }
 
 func TestLoadSandbox(t *testing.T) {

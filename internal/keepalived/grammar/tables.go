@@ -2,7 +2,8 @@ package grammar
 
 // Finding texts shared by several rows.
 const (
-	lvsText  = "quorate has no load balancer; keep running keepalived with -C (checkers only), or use another load balancer"
+	lvsText = "quorate has no load balancer, and the commands of docs/migrate.md would stop keepalived's; " +
+		"follow docs/migrate-lvs.md instead, which keeps it running with keepalived -C"
 	mailText = "quorate sends no email; alert on its metrics and events, or use the email hook in " +
 		"docs/hooks.md#email-notifications"
 	bfdText = "quorate does not support BFD; use an icmp health check of the neighbor, or a command check that " +
