@@ -112,7 +112,8 @@ func TestHeadlineWithoutDaemon(t *testing.T) {
 		must.Do(t, err)
 		checkHeadline(t, configure(t, t.TempDir(), ""),
 			"OUTAGE: the daemon is not running, and another program holds 10.0.0.200/24 on eth0", "",
-			"if that program is keepalived, run `systemctl disable --now keepalived`, "+
+			"if that program is keepalived, run `systemctl disable --now keepalived` "+
+				"(if it has virtual servers, restart it with -C instead), "+
 				"then run `systemctl enable --now quorate`")
 	})
 }

@@ -44,7 +44,7 @@ func (k *keepalivedFinder) describe(s *nodestatus.Status) {
 		}
 		p.Message = fmt.Sprintf("keepalived is running on this host and has added the VIP %s, so the fence blocks that "+
 			"address and this node cannot hold its group. Remove the VIP from keepalived's configuration, or %s",
-			p.Address, initsys.Keepalived.Disable())
+			p.Address, initsys.StopKeepalivedVRRP())
 		s.Problems[i] = p.Message
 	}
 }

@@ -41,6 +41,12 @@ func StartWitness() string {
 	return Witness.Enable()
 }
 
+// StopKeepalivedVRRP returns the instruction to make keepalived give up its VIPs permanently.
+// Disabling a keepalived that is also a load balancer would stop its virtual servers.
+func StopKeepalivedVRRP() string {
+	return Keepalived.Disable() + " (if it has virtual servers, restart it with -C instead)"
+}
+
 // Stop returns the instruction to stop the service.
 func (s Service) Stop() string { return s.instruction("stop", "stop") }
 

@@ -186,7 +186,7 @@ func (r *Result) warnAboutKeepalived(cfg *config.Config, vip netip.Prefix, link 
 		r.addWarnings(finding.ByHand, &config.Error{
 			File: r.File,
 			Text: fmt.Sprintf("keepalived holds %s on %s, although quorate is running on this host", vip, link),
-			Hint: "remove the VIP from keepalived's configuration, or " + initsys.Keepalived.Disable(),
+			Hint: "remove the VIP from keepalived's configuration, or " + initsys.StopKeepalivedVRRP(),
 		})
 		return
 	}

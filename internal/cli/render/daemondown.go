@@ -43,7 +43,7 @@ func DaemonDownFinding(requestErr error, mayBeRunning bool, h stale.Report) diag
 	case foreign:
 		f.Message = fmt.Sprintf("the daemon is not running, and another program holds %s on %s", a.Address, a.Interface)
 		f.Message += humanize.Prefixed("; the daemon exited with: ", h.ExitError)
-		f.Advice = "if that program is keepalived, " + initsys.Keepalived.Disable() + ", then " + daemon.Enable()
+		f.Advice = "if that program is keepalived, " + initsys.StopKeepalivedVRRP() + ", then " + daemon.Enable()
 	case h.ExitError != "":
 		f.Message = "the daemon is not running; it exited with: " + h.ExitError
 		f.Advice = "correct the error, then " + daemon.Enable()

@@ -180,7 +180,8 @@ var interfaceCatalog = map[finding.ID]catalogEntry{
 			"keepalived.",
 		impact: "without the fence, two hosts would hold the VIP",
 		fix: "remove the address from that host with `ip address del`, and from its network configuration. " +
-			"If keepalived adds the address, disable keepalived instead",
+			"If keepalived adds the address, disable keepalived instead, or restart it with `-C` if it has " +
+			"virtual servers",
 		topic: "addresses.md#vips-configured-outside-quorate",
 	},
 	finding.Device: {
