@@ -51,3 +51,20 @@ func TestMatchesOutput(t *testing.T) {
 		}
 	}
 }
+
+// TestReadCommands also keeps the page that `make vm` follows readable between its runs.
+func TestReadCommands(t *testing.T) {
+	const page = docsDir + "/migrate-lvs.md"
+	c := must.Get(ReadCommands(page, "Cut over", "Undo the cut-over"))(t)[0]
+	if !c.RunsOn("n1") || c.RunsOn("n2") {
+		t.Errorf("%q runs on %s, want only n1", c.Line, c.Host)
+	}
+	for output, wantMatch := range map[string]bool{`DAEMON_ARGS="-C -D"`: true, `DAEMON_ARGS="-D"`: false, "": false} {
+		if err := c.CheckOutput(output); (err == nil) != wantMatch {
+			t.Errorf("CheckOutput(%q) = %v, want a match: %v", output, err, wantMatch)
+		}
+	}
+	if _, err := ReadCommands(page, "Cut over", "No such section"); err == nil {
+		t.Error("ReadCommands() with a missing section succeeded, want an error")
+	}
+}

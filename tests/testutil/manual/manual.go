@@ -57,12 +57,18 @@ func (p Page) Moved() bool { return strings.HasPrefix(p.Text, "# This page has m
 // the page has no such heading.
 func (p Page) Section(t testing.TB, title string) string {
 	t.Helper()
-	_, text, found := strings.Cut(p.Text, "\n## "+title+"\n")
+	text, found := p.LookupSection(title)
 	if !found {
 		t.Fatalf("%s has no section %q", p.Path, title)
 	}
-	text, _, _ = strings.Cut(text, "\n## ")
 	return text
+}
+
+// LookupSection is like Section, but reports whether the page has the heading.
+func (p Page) LookupSection(title string) (text string, found bool) {
+	_, text, found = strings.Cut(p.Text, "\n## "+title+"\n")
+	text, _, _ = strings.Cut(text, "\n## ")
+	return text, found
 }
 
 var notInAnchor = regexp.MustCompile(`[^\pL\pN_-]`)

@@ -32,16 +32,30 @@ systemctl enable --no-block --now quorate`
 
 // buildPackages builds old.deb and new.deb, which differ only in their version.
 func buildPackages(ctx context.Context, share string) error {
-	for name, version := range map[string]string{"old.deb": "1.0.0", "new.deb": upgradedVersion} {
-		dist := filepath.Join(share, version)
-		if out, err := exec.CommandContext(ctx, "make", "package", "VERSION="+version, "ARCHES=amd64",
-			"DIST="+dist).CombinedOutput(); err != nil {
-			return fmt.Errorf("make package: %w: %s", err, out)
-		}
-		if err := os.Rename(filepath.Join(dist, "quorate_"+version+"_amd64.deb"),
-			filepath.Join(share, name)); err != nil {
-			return fmt.Errorf("move the package to the shared directory: %w", err)
-		}
+	if err := buildPackage(ctx, share, "old.deb", installedVersion); err != nil {
+		return err
+	}
+	return buildPackage(ctx, share, "new.deb", upgradedVersion)
+}
+
+// buildPackage builds a package with the given file name in the shared directory.
+func buildPackage(ctx context.Context, share, name, version string) error {
+	dist := filepath.Join(share, version)
+	if out, err := exec.CommandContext(ctx, "make", "package", "VERSION="+version, "ARCHES=amd64",
+		"DIST="+dist).CombinedOutput(); err != nil {
+		return fmt.Errorf("make package: %w: %s", err, out)
+	}
+	if err := os.Rename(filepath.Join(dist, "quorate_"+version+"_amd64.deb"), filepath.Join(share, name)); err != nil {
+		return fmt.Errorf("move the package to the shared directory: %w", err)
+	}
+	return nil
+}
+
+// generateKey writes a new cluster key to the shared directory.
+func generateKey(binary, share string) error {
+	key := filepath.Join(share, "cluster.key")
+	if out, err := exec.Command(binary, "keygen", "--out", key).CombinedOutput(); err != nil {
+		return fmt.Errorf("generate the cluster key: %w: %s", err, out)
 	}
 	return nil
 }
@@ -80,9 +94,8 @@ func startCluster(
 
 // writeConfigs writes the cluster key and each machine's configuration to the shared directory.
 func (c *cluster) writeConfigs(share string, opt options) error {
-	key := filepath.Join(share, "cluster.key")
-	if out, err := exec.Command(opt.binary, "keygen", "--out", key).CombinedOutput(); err != nil {
-		return fmt.Errorf("generate the cluster key: %w: %s", err, out)
+	if err := generateKey(opt.binary, share); err != nil {
+		return err
 	}
 	var peers []string
 	for _, m := range c.machines {

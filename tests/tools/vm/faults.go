@@ -21,8 +21,9 @@ type fault struct {
 }
 
 const (
-	mainPID         = "$(systemctl show -p MainPID --value quorate)"
-	upgradedVersion = "1.0.1" // the version of new.deb
+	mainPID          = "$(systemctl show -p MainPID --value quorate)"
+	installedVersion = "1.0.0" // the version of old.deb
+	upgradedVersion  = "1.0.1" // the version of new.deb
 )
 
 // upgradeScript upgrades the package and waits until the node is ready to vote again.
@@ -61,6 +62,14 @@ func script(text string) func(context.Context, *machine) error {
 	}
 }
 
+// shutDown starts a reboot, and waits until QEMU exits instead of booting the machine again.
+func shutDown(ctx context.Context, m *machine) error {
+	if _, err := m.run(ctx, "systemctl reboot --no-block"); err != nil {
+		return err
+	}
+	return m.qemu.Wait(settleTimeout)
+}
+
 func boot(ctx context.Context, m *machine) error { return m.boot(ctx) }
 
 var faults = []fault{
@@ -77,17 +86,7 @@ var faults = []fault{
 	{name: "kill -9, started again by systemd", inject: script("kill -9 " + mainPID)},
 	{name: "frozen, until systemd's watchdog ends it", inject: script("kill -STOP " + mainPID)},
 	{name: "systemctl restart quorate", moves: true, inject: script("systemctl restart quorate")},
-	{
-		name:  "systemctl reboot",
-		moves: true,
-		inject: func(ctx context.Context, m *machine) error {
-			if _, err := m.run(ctx, "systemctl reboot --no-block"); err != nil {
-				return err
-			}
-			return m.qemu.Wait(settleTimeout) // QEMU exits instead of rebooting, and undo boots it
-		},
-		undo: boot,
-	},
+	{name: "systemctl reboot", moves: true, inject: shutDown, undo: boot},
 	{name: "package upgraded, node by node", quick: true, moves: true, allNodes: true, inject: script(upgradeScript)},
 	{
 		name:  "package removed, and installed again",

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/quorate/quorate/tests/e2e/lab"
 )
 
@@ -48,6 +50,35 @@ func newMachine(l *lab.Lab, n int, image, dir, tree string) (*machine, error) {
 		return nil, fmt.Errorf("create the disk of %s: %w: %s", m.name, err, out)
 	}
 	return m, nil
+}
+
+// bootMachines boots n new machines in parallel, and calls build while they boot.
+func bootMachines(ctx context.Context, l *lab.Lab, n int, image string, build func() error) ([]*machine, error) {
+	tree, err := os.Getwd()
+	if err != nil {
+		return nil, fmt.Errorf("find the sources: %w", err)
+	}
+	machines := make([]*machine, n)
+	for i := range machines {
+		if machines[i], err = newMachine(l, i+1, image, l.Dir(), tree); err != nil {
+			return nil, err
+		}
+	}
+	var g errgroup.Group
+	for _, m := range machines {
+		g.Go(func() error { return m.boot(ctx) })
+	}
+	g.Go(build)
+	return machines, g.Wait()
+}
+
+// namesByMAC maps the MAC addresses of the machines to their names.
+func namesByMAC(machines []*machine) map[lab.MAC]string {
+	names := map[lab.MAC]string{}
+	for _, m := range machines {
+		names[m.mac()] = m.name
+	}
+	return names
 }
 
 func (m *machine) address() string { return fmt.Sprintf("10.0.0.%d", m.number) }

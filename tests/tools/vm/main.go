@@ -4,9 +4,9 @@
 // Three machines install the package and form a cluster, and time services correct their clocks.
 // The owner is then killed, frozen, restarted, rebooted, upgraded and powered off, while an
 // external probe records which host answers. Next the owner is paused together with its clock.
-// Finally the kernel-dependent tests run on the machines. The exit code is 0 only if two owners
-// were never observed except for one lease after such a pause, every failover succeeded and all
-// tests passed.
+// Then the kernel-dependent tests run on the machines. Finally two new machines migrate a keepalived
+// load balancer as docs/migrate-lvs.md says. The exit code is 0 only if two owners were never
+// observed except for one lease after such a pause, every failover succeeded and all tests passed.
 //
 // It requires root and the packages listed in the Makefile. The image is built once per release;
 // see image.sh.
@@ -51,10 +51,15 @@ func (o options) selects(f fault) bool {
 	return f.quick || !o.quick
 }
 
+// selectsCluster reports whether the flags select a test that needs the cluster of three machines.
+func (o options) selectsCluster() bool {
+	return slices.ContainsFunc(faults, o.selects) || slices.ContainsFunc(pauses, o.selectsPause)
+}
+
 func main() {
 	var opt options
 	flag.StringVar(&opt.binary, "binary", "bin/quorate",
-		"path of a quorate binary for the host, used to generate the cluster key")
+		"path of a quorate binary for the host, for the cluster key and the witness")
 	flag.StringVar(&opt.images, "images", ".cache/vm", "cache directory for the disk images")
 	flag.StringVar(&opt.out, "out", "out/vm", "directory for logs and vm.json; emptied first")
 	flag.StringVar(&opt.debian, "debian", "bookworm",
@@ -80,8 +85,8 @@ func run(ctx context.Context, opt options) (err error) {
 	if os.Geteuid() != 0 {
 		return errors.New("connecting the machines to a network namespace needs root: run it with sudo")
 	}
-	if !slices.ContainsFunc(faults, opt.selects) && !slices.ContainsFunc(pauses, opt.selectsPause) {
-		return fmt.Errorf("no fault name contains %q; see faults.go and pause.go in tests/tools/vm for the list",
+	if !opt.selectsCluster() && !opt.selectsLVS() {
+		return fmt.Errorf("no fault name contains %q; see faults.go, pause.go and lvs.go in tests/tools/vm for the list",
 			opt.fault)
 	}
 	for _, path := range []*string{&opt.binary, &opt.images, &opt.out} {
@@ -100,21 +105,39 @@ func run(ctx context.Context, opt options) (err error) {
 	if err := os.RemoveAll(opt.out); err != nil {
 		return fmt.Errorf("empty %s: %w", opt.out, err)
 	}
-	share := filepath.Join(opt.out, "share")
-	if err := os.MkdirAll(share, 0o755); err != nil {
-		return fmt.Errorf("create the shared directory: %w", err)
+	if err := os.MkdirAll(opt.out, 0o755); err != nil {
+		return fmt.Errorf("create %s: %w", opt.out, err)
 	}
-	l, err := lab.New(lab.Options{Dir: opt.out})
-	if err != nil {
-		return err
+	if opt.selectsCluster() {
+		err = withLab(opt.out, func(l *lab.Lab, share string) error { return r.runCluster(ctx, l, opt, image, share) })
 	}
-	err = r.runAll(ctx, l, opt, image, share)
-	err = errors.Join(err, l.Close(), r.write(filepath.Join(opt.out, "vm.json")), r.failure())
+	if err == nil && opt.selectsLVS() {
+		err = r.runLVS(ctx, opt, image)
+	}
+	err = errors.Join(err, r.write(filepath.Join(opt.out, "vm.json")), r.failure())
 	if err != nil {
 		return fmt.Errorf("%w\nthe logs and the machines' disks are in %s", err, opt.out)
 	}
-	disks, _ := filepath.Glob(filepath.Join(opt.out, "*.qcow2*")) // fails only for a malformed pattern
-	for _, d := range append(disks, share) {
+	return errors.Join(removeDisks(opt.out), removeDisks(filepath.Join(opt.out, lvsDir)))
+}
+
+// withLab calls f with a new lab in dir, and with the directory that its machines share.
+func withLab(dir string, f func(l *lab.Lab, share string) error) error {
+	share := filepath.Join(dir, "share")
+	if err := os.MkdirAll(share, 0o755); err != nil {
+		return fmt.Errorf("create the shared directory: %w", err)
+	}
+	l, err := lab.New(lab.Options{Dir: dir})
+	if err != nil {
+		return err
+	}
+	return errors.Join(f(l, share), l.Close())
+}
+
+// removeDisks removes the machines' disks and their shared directory from the directory of a lab.
+func removeDisks(dir string) (err error) {
+	disks, _ := filepath.Glob(filepath.Join(dir, "*.qcow2*")) // fails only for a malformed pattern
+	for _, d := range append(disks, filepath.Join(dir, "share")) {
 		err = errors.Join(err, os.RemoveAll(d))
 	}
 	return err
@@ -154,25 +177,9 @@ func (r *report) ensureImage(ctx context.Context, opt options) (string, error) {
 	return dir, nil
 }
 
-// runAll boots the machines, injects the faults, and runs the test suites.
-func (r *report) runAll(ctx context.Context, l *lab.Lab, opt options, image, share string) error {
-	tree, err := os.Getwd()
-	if err != nil {
-		return fmt.Errorf("find the sources: %w", err)
-	}
+// runCluster boots the machines, injects the faults, and runs the test suites.
+func (r *report) runCluster(ctx context.Context, l *lab.Lab, opt options, image, share string) error {
 	r.logf("booting %d machines with Linux %s", nodes, r.Linux)
-	var machines []*machine
-	names := map[lab.MAC]string{}
-	var g errgroup.Group
-	for n := 1; n <= nodes; n++ {
-		m, err := newMachine(l, n, image, opt.out, tree)
-		if err != nil {
-			return err
-		}
-		machines = append(machines, m)
-		names[m.mac()] = m.name
-		g.Go(func() error { return m.boot(ctx) })
-	}
 	packages := suites
 	switch {
 	case opt.fault != "":
@@ -180,30 +187,28 @@ func (r *report) runAll(ctx context.Context, l *lab.Lab, opt options, image, sha
 	case opt.quick:
 		packages = suites[:1]
 	}
-	g.Go(func() (err error) {
+	machines, err := bootMachines(ctx, l, nodes, image, func() (err error) {
 		if r.Tests, err = compile(ctx, packages, share); err != nil {
 			return err
 		}
 		return buildPackages(ctx, share)
 	})
-	if err := g.Wait(); err != nil {
+	if err != nil {
 		return err
 	}
-	if err := r.testCluster(ctx, l, opt, machines, names, share); err != nil || opt.fault != "" {
+	if err := r.testCluster(ctx, l, opt, machines, share); err != nil || opt.fault != "" {
 		return err
 	}
 	return r.runSuites(ctx, machines, opt.out)
 }
 
 // testCluster forms a cluster, and runs the time services, the faults and the pauses.
-func (r *report) testCluster(
-	ctx context.Context, l *lab.Lab, opt options, machines []*machine, names map[lab.MAC]string, share string,
-) error {
+func (r *report) testCluster(ctx context.Context, l *lab.Lab, opt options, machines []*machine, share string) error {
 	outside, err := l.AddHost("outside", lab.MaxHost)
 	if err != nil {
 		return err
 	}
-	p, err := startProbe(outside, lab.VIP4.Addr(), names)
+	p, err := startProbe(outside, lab.VIP4.Addr(), namesByMAC(machines))
 	if err != nil {
 		return err
 	}
