@@ -2,6 +2,7 @@ package kernel
 
 import (
 	"cmp"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -87,8 +88,8 @@ func parseRoute(entry []byte) (r route, ok bool) {
 	return parseAnyRoute(entry)
 }
 
-// parseAnyRoute parses struct rtmsg and its attributes (rtnetlink(7)). A route with several next
-// hops has no device.
+// parseAnyRoute parses struct rtmsg and its attributes (rtnetlink(7)). For IPv6 routes that the
+// kernel has joined, it returns the first. An IPv4 route with several next hops has no device.
 func parseAnyRoute(entry []byte) (r route, ok bool) {
 	if len(entry) < unix.SizeofRtMsg {
 		return r, false
@@ -119,7 +120,37 @@ func parseAnyRoute(entry []byte) (r route, ok bool) {
 		}
 	}
 	r.key.to = netip.PrefixFrom(to, int(entry[1]))
+	if joined := parseJoinedRoutes(entry, r.key); len(joined) > 0 {
+		joined[0].source = r.source
+		r = joined[0]
+	}
 	return r, r.key.to.IsValid()
+}
+
+// parseJoinedRoutes returns a route for each next hop of an IPv6 multipath entry, and nil for any
+// other entry. The kernel joins all IPv6 routes that have a gateway and the same key, whichever
+// programs added them. The entry has the protocol and source of the first route only. In a dump
+// that is the oldest route, and so the managed one, which is never added behind such a route.
+func parseJoinedRoutes(entry []byte, key routeKey) (routes []route) {
+	if entry[0] != unix.AF_INET6 {
+		return nil
+	}
+	hops := rtnetlink.NestedAttr(entry[unix.SizeofRtMsg:], unix.RTA_MULTIPATH)
+	for len(hops) >= unix.SizeofRtNexthop { // struct rtnexthop, followed by its attributes
+		size := int(binary.NativeEndian.Uint16(hops))
+		if size < unix.SizeofRtNexthop || size > len(hops) {
+			break
+		}
+		via, _ := netip.AddrFromSlice(rtnetlink.NestedAttr(hops[unix.SizeofRtNexthop:size], unix.RTA_GATEWAY))
+		routes = append(routes, route{
+			key:    key,
+			via:    via,
+			device: int(rtnetlink.Uint32(hops[4:])),
+			onLink: hops[2]&unix.RTNH_F_ONLINK != 0,
+		})
+		hops = hops[size:]
+	}
+	return routes
 }
 
 // request sends a request to add or delete the route and returns the result.
@@ -151,8 +182,13 @@ func (r route) appendRequest(b *rtnetlink.Batch, kind, flags uint16) {
 	b.Attr32(unix.RTA_TABLE, r.key.table)
 	b.Attr32(unix.RTA_PRIORITY, r.key.metric)
 	b.Attr32(unix.RTA_OIF, uint32(r.device))
-	if r.via.IsValid() {
+	switch {
+	case r.via.IsValid():
 		b.Attr(unix.RTA_GATEWAY, r.via.AsSlice())
+	case kind == unix.RTM_DELROUTE && body[0] == unix.AF_INET6:
+		// A deletion without a gateway matches any gateway, and also deletes the routes of other
+		// programs that are joined to the match. The gateway :: matches only a direct route.
+		b.Attr(unix.RTA_GATEWAY, netip.IPv6Unspecified().AsSlice())
 	}
 	if r.source.IsValid() {
 		b.Attr(unix.RTA_PREFSRC, r.source.AsSlice())

@@ -97,8 +97,19 @@ func addressIn(p netip.Prefix, pattern byte) netip.Addr {
 func (k *Kernel) scanRoutes(request *rtnetlink.Batch, deadline time.Time, fn func(anyRoute)) error {
 	err := k.WithOwnConn(func(c *rtnetlink.Conn) error {
 		return c.Dump(request, deadline, func(entry []byte) {
-			if r, ok := parseRouteDetails(entry); ok {
-				fn(r)
+			r, ok := parseRouteDetails(entry)
+			if !ok {
+				return
+			}
+			fn(r)
+			if r.protocol != Protocol {
+				return
+			}
+			// Routes that are joined to a managed one belong to other programs.
+			for i, joined := range parseJoinedRoutes(entry, r.key) {
+				if i > 0 {
+					fn(anyRoute{route: joined, protocol: unix.RTPROT_UNSPEC})
+				}
 			}
 		})
 	})
