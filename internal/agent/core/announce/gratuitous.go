@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/util/pace"
 	"github.com/quorate/quorate/internal/util/slicesx"
@@ -65,7 +66,7 @@ func (p *Pacer) reserveUnicast(after election.Instant) (from election.Instant) {
 // have exchanged traffic with the group.
 type Gratuitous struct {
 	scheduled roundState
-	since     election.Instant // when the schedule started
+	since     election.Instant // when the last address was added
 	extra     roundState       // repetitions outside the schedule
 	unicast   unicastState
 	opened    bool // the fence lets the VIPs' traffic through
@@ -127,6 +128,7 @@ func (g *Gratuitous) AddAddrs(now election.Instant, addrs []vipctl.Address) {
 	g.since = now
 	g.scheduled.remaining = slices.Concat(g.scheduled.remaining, addrs)
 	g.scheduled.count = 1
+	g.scheduled.startedAt = now
 	g.scheduled.duration = 0
 	g.scheduled.unicastNext = true
 }
@@ -148,30 +150,37 @@ func (g *Gratuitous) Repeat(addrs []vipctl.Address) {
 	g.extra.remaining = append(slices.Clip(queued), slicesx.Difference(addrs, queued)...)
 }
 
-// roundSchedule returns the start of announcement round n relative to the takeover, and the time
-// over which the round is spread. The first rounds, repeat in number, are sent at full speed. If a
-// switch drops some of their frames, some hosts keep the previous owner's MAC address, so a slow
-// round follows, and all later rounds are slow too.
-func roundSchedule(n, repeat int, refresh time.Duration) (at, duration time.Duration, ok bool) {
-	if n >= repeat {
-		n = n - 1
-		duration = slowRoundDuration
-		if refresh > 0 {
-			duration = min(slowRoundDuration, refresh)
-		}
+// nextRound returns when the next scheduled round is due, and the time over which it is spread. The
+// first rounds, cfg.Repeat in number, are sent at full speed. If a switch drops some of their
+// frames, some hosts keep the previous owner's MAC address, so a slow round follows, and all later
+// rounds are slow too.
+//
+// Each round is timed from the start of the previous one. A change of cfg therefore causes neither
+// a pause nor a flood of overdue rounds.
+func (r *roundState) nextRound(cfg fsm.AnnounceConfig) (at election.Instant, duration time.Duration, ok bool) {
+	repeat := max(cfg.Repeat, 1)
+	if r.count < repeat {
+		schedule := vipctl.Schedule(repeat, 0)
+		previous, _ := schedule.At(r.count - 1) // zero before the first round
+		next, _ := schedule.At(r.count)
+		return r.startedAt.Add(next - previous), 0, true
 	}
-	at, ok = vipctl.Schedule(repeat, refresh).At(n)
-	return at, duration, ok
+	duration = slowRoundDuration
+	if cfg.Refresh > 0 {
+		duration = min(slowRoundDuration, cfg.Refresh)
+	}
+	if r.count == repeat {
+		return r.startedAt, duration, true
+	}
+	return r.startedAt.Add(cfg.Refresh), duration, cfg.Refresh > 0
 }
 
 // runSchedule sends the announcements that are due and schedules the next call. Rounds never
 // overlap.
 func (g *Gratuitous) runSchedule(v View) {
 	r := &g.scheduled
-	repeat := max(v.Def.Announce.Repeat, 1)
-	refresh := v.Def.Announce.Refresh
-	at, duration, ok := roundSchedule(r.count, repeat, refresh)
-	if ok && len(r.remaining) == 0 && v.Shared.Now >= g.since.Add(at) {
+	at, duration, ok := r.nextRound(v.Def.Announce)
+	if ok && len(r.remaining) == 0 && v.Shared.Now >= at {
 		r.remaining = v.FilterPresent(v.Bound)
 		r.unicastNext = r.count == 0
 		r.startedAt = v.Shared.Now
@@ -182,8 +191,8 @@ func (g *Gratuitous) runSchedule(v View) {
 		r.count++
 	}
 	g.sendChunk(v, r)
-	if at, _, ok := roundSchedule(r.count, repeat, refresh); ok && len(r.remaining) == 0 {
-		v.WakeAt(core.IfFuture(v.Shared.Now, g.since.Add(at)))
+	if at, _, ok := r.nextRound(v.Def.Announce); ok && len(r.remaining) == 0 {
+		v.WakeAt(core.IfFuture(v.Shared.Now, at))
 	}
 }
 

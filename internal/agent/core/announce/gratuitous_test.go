@@ -241,3 +241,61 @@ func TestAnnouncementsPassASwitchThatDropsMost(t *testing.T) {
 		}
 	}
 }
+
+// A change of announce.refresh must apply from the next round on, however long the group has been up.
+func TestRefreshChanges(t *testing.T) {
+	const observed = 30 * time.Second
+	for _, tt := range []struct{ from, to time.Duration }{
+		{time.Second, 5 * time.Second},
+		{10 * time.Second, time.Second},
+		{0, 5 * time.Second},
+		{time.Second, 0},
+	} {
+		s := coretest.NewOwner(t)
+		setRefresh := func(refresh time.Duration) {
+			doc := s.State.Document
+			doc.Groups = slices.Clone(doc.Groups)
+			doc.Groups[0].Announce.Refresh = refresh
+			s.ReplaceConfig(doc)
+		}
+		setRefresh(tt.from)
+		s.Advance(58 * time.Second)
+		setRefresh(tt.to)
+		s.Advance(7 * time.Second) // the round in progress ends
+		got := len(coretest.Effects[Announce](s.EffectsDuring(func() { s.Advance(observed) })))
+		want := 0
+		if tt.to > 0 {
+			want = int(observed / tt.to)
+		}
+		// The address has a random place in each round, so one round more or less can be counted.
+		if slack := min(want, 1); got < want-slack || got > want+slack {
+			t.Errorf("after refresh changed from %v to %v: %d announcements in %v, want about %d",
+				tt.from, tt.to, got, observed, want)
+		}
+	}
+}
+
+// The first rounds must keep the offsets of vipctl.Schedule, which `quorate explain` prints.
+func TestInitialRoundsFollowTheSchedule(t *testing.T) {
+	s := coretest.NewOwner(t)
+	repeat := s.State.Document.Groups[0].Announce.Repeat
+	s.Advance(time.Minute)
+	var starts []election.Instant
+	before := len(s.Emitted)
+	s.SetAddresses(coretest.Addr, coretest.OtherAddr) // restarts the schedule
+	for end := s.Now.Add(10 * time.Second); len(starts) < repeat && s.Now < end; s.Advance(time.Millisecond) {
+		for range coretest.Effects[Announce](s.Emitted[before:]) {
+			starts = append(starts, s.Now)
+		}
+		before = len(s.Emitted)
+	}
+	if len(starts) < repeat {
+		t.Fatalf("%d rounds within 10s, want %d", len(starts), repeat)
+	}
+	for n, start := range starts[:repeat] {
+		want, _ := vipctl.Schedule(repeat, 0).At(n)
+		if got := start.Sub(starts[0]); (got - want).Abs() > 5*time.Millisecond {
+			t.Errorf("round %d started %v after the first, want %v", n, got, want)
+		}
+	}
+}
