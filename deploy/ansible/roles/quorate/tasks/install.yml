@@ -63,8 +63,12 @@
         state: directory
         mode: "0750"
 
-    - name: Install the systemd unit
+    - name: Install the systemd units
       ansible.builtin.copy:
-        src: quorate.service
-        dest: /etc/systemd/system/quorate.service
+        src: "{{ item }}"
+        dest: /etc/systemd/system/{{ item }}
         mode: "0644"
+      loop:
+        - quorate.service
+        - quorate-guard.service
+        - quorate-witness.service
