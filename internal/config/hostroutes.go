@@ -119,10 +119,9 @@ func (h *hostChecker) checkRoute(g fsm.Group, r fsm.Route) {
 	iface := RouteInterface(g, r, h.links)
 	for _, l := range h.links {
 		for _, own := range l.Routes {
-			if own.To == r.To && cmp.Or(own.Table, tableMain) == cmp.Or(r.Table, tableMain) &&
-				effectiveMetric(own) == effectiveMetric(r) && !h.isPrefixRoute(own, l) {
+			if sameDestination(own, r) && effectiveMetric(own) == effectiveMetric(r) && !h.isPrefixRoute(own, l) {
 				h.add(routePath(g.Name, r), "conflicts with an existing route on this host, "+own.String(), "",
-					"use another metric or table, or remove the route from the host's network configuration")
+					adviseHostMetric(r))
 				return
 			}
 			if !direct && l.hasName(iface) {
@@ -135,6 +134,62 @@ func (h *hostChecker) checkRoute(g fsm.Group, r fsm.Route) {
 			"correct the next hop or the host's prefix length ("+h.listNetworks()+
 				"), or add onlink: true if the next hop is directly connected")
 	}
+}
+
+// HiddenRoutes returns a warning for each route of a group that has no effect on this host, because
+// the host has a route to the same network with a lower metric. Such a route is valid: it may be
+// meant as a fallback.
+func HiddenRoutes(cfg *Config, doc fsm.Document, links []Link) []Problem {
+	h := &hostChecker{cfg: cfg, links: WithoutVIPs(doc, links), groups: doc.Groups}
+	for _, g := range doc.Groups {
+		if g.Excludes(cfg.Node) {
+			continue
+		}
+		for _, r := range g.Routes {
+			h.checkHidden(g, r)
+		}
+	}
+	return h.problems
+}
+
+// checkHidden records a problem if the kernel prefers a route of the host to r. Of several such
+// routes, it names the one that is in use.
+func (h *hostChecker) checkHidden(g fsm.Group, r fsm.Route) {
+	preferred := r
+	var link Link
+	for _, l := range h.links {
+		for _, own := range l.Routes {
+			if sameDestination(own, r) && effectiveMetric(own) < effectiveMetric(preferred) {
+				preferred = own
+				link = l
+			}
+		}
+	}
+	if preferred == r {
+		return
+	}
+	metric := effectiveMetric(preferred)
+	hint := adviseHostMetric(r)
+	if h.isPrefixRoute(preferred, link) { // the kernel adds that route, and the host needs it
+		hint = "remove metric from the group's route"
+		if metric > 0 {
+			hint = fmt.Sprintf("give the group's route a metric below %d", metric)
+		}
+	}
+	h.add(routePath(g.Name, r),
+		fmt.Sprintf("has no effect while this host has the route %s, whose metric is lower", preferred), "", hint)
+}
+
+// adviseHostMetric returns the hint for a route of the host that keeps r from being used. Changing
+// the metric of r rarely helps, because the host's route usually has the lowest one possible.
+func adviseHostMetric(r fsm.Route) string {
+	return fmt.Sprintf("in the host's network configuration, give the host's route a metric above %d, or remove it",
+		effectiveMetric(r))
+}
+
+// sameDestination reports whether two routes lead to the same network and are in the same table.
+func sameDestination(a, b fsm.Route) bool {
+	return a.To == b.To && cmp.Or(a.Table, tableMain) == cmp.Or(b.Table, tableMain)
 }
 
 // NeedsRouteToNextHop reports whether a route of group g depends on a direct route of the host to

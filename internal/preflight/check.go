@@ -145,7 +145,7 @@ func (r *Result) checkGroups(cfg *config.Config, links []config.Link) {
 	for _, e := range splitErrors(config.CheckHost(cfg, links)) {
 		r.addErrors(cmp.Or(idByKey[e.Path], finding.HostMismatch), e)
 	}
-	r.checkPrefixes(cfg, links)
+	r.checkRouting(cfg, links)
 	r.checkPrograms(cfg)
 	r.checkOtherFences(cfg)
 }

@@ -24,14 +24,16 @@ func (r *Result) checkPrograms(cfg *config.Config) {
 	}
 }
 
-// checkPrefixes warns about VIPs whose subnet is only partly routed on this host.
-func (r *Result) checkPrefixes(cfg *config.Config, links []config.Link) {
+// checkRouting warns about VIPs whose subnet is only partly routed on this host, and about routes
+// that the host's own routes hide.
+func (r *Result) checkRouting(cfg *config.Config, links []config.Link) {
 	if cfg.Role != fsm.Member {
 		return
 	}
 	for _, w := range config.WiderPrefixes(cfg.Document, links) {
 		r.warnProblems(finding.ConfigWarning, cfg, w.Problem)
 	}
+	r.warnProblems(finding.ConfigWarning, cfg, config.HiddenRoutes(cfg, cfg.Document, links)...)
 }
 
 // checkContainer adds an error if the daemon cannot start because this host is an unprivileged

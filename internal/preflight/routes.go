@@ -20,7 +20,7 @@ import (
 const routeSearchTimeout = time.Second
 
 // addHostRoutes adds the host's own routes to links. It includes only the routes that those in doc
-// could conflict with or depend on, because a router can have a million others.
+// could conflict with, be hidden by or depend on, because a router can have a million others.
 func addHostRoutes(links []config.Link, doc fsm.Document) error {
 	routes, nextHops := listGroupRoutes(doc, config.WithoutVIPs(doc, links))
 	if len(links) == 0 || len(routes) == 0 {

@@ -176,7 +176,7 @@ func TestFindHostRoutes(t *testing.T) {
 	for _, tt := range []struct {
 		route    fsm.Route
 		nextHop  string
-		want     string // the destination of the route that is found
+		want     string // the destinations of the routes that are found
 		needsAll bool   // whether the search may read the whole main table
 	}{
 		{route: fsm.Route{To: pfx("0.0.0.0/0")}},
@@ -184,7 +184,8 @@ func TestFindHostRoutes(t *testing.T) {
 		{route: fsm.Route{To: pfx("10.1.0.0/16")}},
 		{route: fsm.Route{To: pfx("10.0.0.0/8"), Metric: 4}},
 		{route: fsm.Route{To: pfx("10.0.0.0/8"), Metric: 5}, want: "10.0.0.0/8"},
-		{route: fsm.Route{To: pfx("10.0.0.0/8"), Metric: 6}, want: "10.0.0.0/8", needsAll: true},
+		{route: fsm.Route{To: pfx("10.0.0.0/8"), Metric: 6}, want: "10.0.0.0/8 10.0.0.0/8", needsAll: true},
+		{route: fsm.Route{To: pfx("11.19.0.0/24"), Metric: 1}, want: "11.19.0.0/24", needsAll: true},
 		{route: fsm.Route{To: pfx("11.19.0.0/24")}, want: "11.19.0.0/24"},
 		{route: fsm.Route{To: pfx("2001:1:1000::/48")}, want: "2001:1:1000::/48"},
 		{route: fsm.Route{To: pfx("12.0.0.0/8")}},
@@ -214,6 +215,23 @@ func TestFindHostRoutes(t *testing.T) {
 	_, err := k.FindHostRoutes(nil, []NextHop{{ip("203.0.113.1"), "eth0"}}, 0)
 	if !errors.Is(err, rtnetlink.ErrTooSlow) {
 		t.Errorf("FindHostRoutes() without time for a dump = %v, want ErrTooSlow", err)
+	}
+}
+
+// TestFindUnreachableHostRoutes covers the routes for which a lookup fails as if there were none.
+func TestFindUnreachableHostRoutes(t *testing.T) {
+	k, host, _ := newLAN(t)
+	runIP(t, host, "route add throw 10.1.0.0/16")
+	runIP(t, host, "route add throw 2001:db8:1::/48")
+	runIP(t, host, "route add 10.2.0.0/16 dev eth0")
+	runIP(t, host, "rule add to 10.2.0.0/16 unreachable")
+	runIP(t, host, "route add 2001:db8:2::/48 dev eth0")
+	runIP(t, host, "-6 rule add to 2001:db8:2::/48 unreachable")
+	for _, to := range []string{"10.1.0.0/16", "10.2.0.0/16", "2001:db8:1::/48", "2001:db8:2::/48"} {
+		found, err := k.FindHostRoutes([]fsm.Route{{To: pfx(to)}}, nil, eventually.Slack)
+		if err != nil || len(found) != 1 || found[0].To != pfx(to) {
+			t.Errorf("FindHostRoutes(%s) = %v, %v; want the host's route to that network", to, found, err)
+		}
 	}
 }
 

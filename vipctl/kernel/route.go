@@ -358,7 +358,7 @@ func routeError(r fsm.Route, err error) error {
 	case errors.Is(err, unix.EEXIST):
 		key := newRouteKey(r)
 		hint = fmt.Sprintf("the host already has a route to %s with metric %d in table %d, which quorate does not "+
-			"replace; remove it, or use a different metric: ", key.to, key.metric, key.table)
+			"replace; remove the host's route, or raise its metric: ", key.to, key.metric, key.table)
 	case errors.Is(err, unix.ENETUNREACH), errors.Is(err, unix.EHOSTUNREACH):
 		hint = fmt.Sprintf("no subnet of the interface contains the next hop %s; if it is directly reachable "+
 			"anyway, set `onlink: true`: ", r.Via)

@@ -148,8 +148,8 @@ func TestForeignRoute(t *testing.T) {
 		ours := foreign
 		ours.Via = foreign.Via.Next()
 		err := k.AddRoutes([]fsm.Route{{To: pfx("10.1.0.0/16"), Via: ip("192.0.2.254")}, ours}, nil)
-		if err == nil || !strings.Contains(err.Error(), "a different metric") || !errors.Is(err, unix.EEXIST) {
-			t.Errorf("AddRoutes(%v), which the host already routes = %v, want EEXIST with advice to use a different metric",
+		if err == nil || !strings.Contains(err.Error(), "raise its metric") || !errors.Is(err, unix.EEXIST) {
+			t.Errorf("AddRoutes(%v), which the host already routes = %v, want EEXIST with advice to raise its metric",
 				foreign.To, err)
 		}
 		if err := k.RemoveRoutes([]fsm.Route{ours, foreign}); err != nil {

@@ -18,17 +18,18 @@ type NextHop struct {
 	Interface string
 }
 
-// FindHostRoutes returns the host's own routes that have the destination, table and metric of one of
-// routes, and its direct routes to nextHops. The routes of quorate and keepalived are not the host's
-// own. FindHostRoutes needs no privileges.
+// FindHostRoutes returns the host's own routes that have the destination and table of one of routes
+// and the same or a lower metric, and its direct routes to nextHops. The routes of quorate and
+// keepalived are not the host's own. FindHostRoutes needs no privileges.
 //
 // Route lookups answer most of these questions. For the others, FindHostRoutes streams the tables
 // concerned. If that takes longer than timeout, it returns the routes found so far and an error that
-// wraps rtnetlink.ErrTooSlow.
+// wraps rtnetlink.ErrTooSlow. In a large main table, it can miss a route to a destination that the
+// host cannot reach, such as a throw route.
 func (k *Kernel) FindHostRoutes(routes []fsm.Route, nextHops []NextHop, timeout time.Duration) ([]fsm.Route, error) {
 	s := &routeSearch{
 		k:          k,
-		keys:       map[routeKey]bool{},
+		maxMetrics: map[destination]uint32{},
 		nextHops:   map[int][]netip.Addr{},
 		tables:     map[tableID]bool{},
 		peekTables: map[tableID]bool{},
@@ -50,31 +51,44 @@ func (k *Kernel) FindHostRoutes(routes []fsm.Route, nextHops []NextHop, timeout 
 	return s.found, joinErrors(errs)
 }
 
+// A destination is a routeKey without the metric. The routes to one destination compete.
+type destination struct {
+	to    netip.Prefix
+	table uint32
+}
+
+func (key routeKey) destination() destination { return destination{key.to, key.table} }
+
 // A routeSearch is the state of one call to FindHostRoutes.
 type routeSearch struct {
 	k     *Kernel
 	found []fsm.Route
+	// The highest metric that is wanted for each destination.
+	maxMetrics map[destination]uint32
 	// What the lookups could not answer, and the tables to dump for it.
-	keys     map[routeKey]bool
 	nextHops map[int][]netip.Addr // by interface index
 	tables   map[tableID]bool
-	// The tables in which a lookup has found a key. If such a table is small, peekRoutes shows the
-	// other routes with that key.
+	// The tables for which a lookup has given the likely answer. If such a table is small,
+	// peekRoutes shows the routes that a lookup cannot return.
 	peekTables map[tableID]bool
 }
 
-// lookUpKey looks for a route with the given key.
+// lookUpKey looks for routes with the given key, or with a lower metric.
 func (s *routeSearch) lookUpKey(key routeKey) {
+	s.maxMetrics[key.destination()] = max(s.maxMetrics[key.destination()], key.metric)
 	match, err := s.k.lookUpPrefix(key.to, 0)
+	if err == nil {
+		s.addIfWanted(match)
+	}
 	switch {
-	case errors.Is(err, unix.ENETUNREACH) && key.table == unix.RT_TABLE_MAIN: // no route at all
+	case errors.Is(err, unix.ENETUNREACH) && key.table == unix.RT_TABLE_MAIN:
+		// A throw route or an unreachable rule gives this error too. But so does every router
+		// without a default route, whose table must not be read in full.
+		s.peekTables[key.tableID()] = true
 	case err == nil && key.takesPrecedenceOver(match.key): // the lookup would have found the route
-	case err == nil && match.key == key:
-		s.add(match)
-		s.keys[key] = true
+	case err == nil && match.key == key: // other routes with the key may follow
 		s.peekTables[key.tableID()] = true
 	default:
-		s.keys[key] = true
 		s.tables[key.tableID()] = true
 	}
 }
@@ -104,7 +118,8 @@ func (s *routeSearch) lookUpNextHop(hop NextHop) {
 
 func (s *routeSearch) addIfWanted(r anyRoute) {
 	leadsToNextHop := r.isDirect && slices.ContainsFunc(s.nextHops[r.device], r.key.to.Contains)
-	if leadsToNextHop || s.keys[r.key] {
+	maxMetric, isWanted := s.maxMetrics[r.key.destination()]
+	if leadsToNextHop || isWanted && r.key.metric <= maxMetric {
 		s.add(r)
 	}
 }
@@ -113,7 +128,7 @@ func (s *routeSearch) add(r anyRoute) {
 	if !r.belongsToHost() {
 		return
 	}
-	link, _ := s.k.LinkName(r.device) // a multipath or blackhole route has no interface
+	link, _ := s.k.LinkName(r.device) // some routes, such as blackholes, have no interface
 	found := fsm.Route{To: r.key.to, Via: r.via, Interface: link, Table: r.key.table, Metric: r.key.metric}
 	if !slices.Contains(s.found, found) {
 		s.found = append(s.found, found)
