@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"context"
+	"os"
 	"sync"
 	"time"
 
@@ -17,13 +18,13 @@ import (
 // may still be catching up with the revision that its file agrees with.
 const driftSettleTime = 2 * time.Second
 
-// A driftMonitor compares the configuration file, as loaded at startup or by the last reload, with
-// the cluster configuration. See package drift.
+// A driftMonitor compares the configuration file, as it was last loaded or applied, with the cluster
+// configuration. See package drift.
 type driftMonitor struct {
+	path    string
 	changed syncx.Signal // the file or the cluster configuration has changed
 
 	mu       sync.Mutex // guards the fields below
-	path     string
 	file     fsm.Document
 	baseline drift.Baseline
 	// The comparison renders all groups, so its result is cached for one revision; 0 means none.
@@ -33,20 +34,47 @@ type driftMonitor struct {
 }
 
 func newDriftMonitor(cfg *config.Config) *driftMonitor {
-	m := &driftMonitor{changed: syncx.NewSignal()}
-	m.setFile(cfg)
+	m := &driftMonitor{path: cfg.Path(), changed: syncx.NewSignal()}
+	m.setFile(cfg.Document)
 	return m
 }
 
-// setFile replaces the file that is compared.
-func (m *driftMonitor) setFile(cfg *config.Config) {
+// setFile replaces the contents of the file that are compared.
+func (m *driftMonitor) setFile(doc fsm.Document) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.path = cfg.Path()
-	m.file = cfg.Document
+	m.file = doc
 	m.revision = 0
 	m.warned = false
 	m.changed.Notify()
+}
+
+// fileContains reports whether text is what the file contains now. That identifies the file in a
+// request to apply it, whatever name the operator has used.
+func (m *driftMonitor) fileContains(text string) bool {
+	// Opening a pipe could block.
+	if info, err := os.Stat(m.path); err != nil || !info.Mode().IsRegular() {
+		return false
+	}
+	contents, err := config.ReadFile(nil, "configuration", m.path, config.MaxFile)
+	return err == nil && string(contents) == text
+}
+
+// Undone implements admin.FileTracker.
+func (m *driftMonitor) Undone(text string, doc fsm.Document, st *fsm.State) []string {
+	if !m.fileContains(text) {
+		return nil
+	}
+	_, baseline := m.compare(st)
+	return drift.Undone(doc, st, baseline)
+}
+
+// OnApplied implements admin.FileTracker. The next comparison advances the baseline, so that the
+// operator can take the change back without a question.
+func (m *driftMonitor) OnApplied(text string, doc fsm.Document) {
+	if m.fileContains(text) {
+		m.setFile(doc)
+	}
 }
 
 // takeWarning returns the result of the last comparison if it has yet to be logged, and otherwise nil.

@@ -218,7 +218,7 @@ func (n *memberNode) describeStatus(s *nodestatus.Status) {
 // apply` changes the groups, health checks and hooks, so the file is just stored for the status to
 // report differences. Until then, they are read only at startup.
 func (n *memberNode) compareDocument(file *config.Config) []string {
-	n.membership.drift.setFile(file)
+	n.membership.drift.setFile(file.Document)
 	if n.isClusterFormed() {
 		return nil
 	}

@@ -37,7 +37,9 @@ type membership struct {
 // that of a shadow node has the witness.
 func newMembership(n *node, file *config.Config) *membership {
 	problem, _ := config.BootstrapProblem(file)
-	return &membership{node: n, drift: newDriftMonitor(n.cfg), queues: newQueueMonitor(n), bootstrapProblem: problem}
+	m := &membership{node: n, drift: newDriftMonitor(n.cfg), queues: newQueueMonitor(n), bootstrapProblem: problem}
+	n.admin.File = m.drift
+	return m
 }
 
 // open locks the data directory, and reads the node's identity and secrets.

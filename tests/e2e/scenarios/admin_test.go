@@ -48,6 +48,7 @@ func TestAdminApplyConfig(t *testing.T) {
 	expectCLI(t, c, n2, 0, wantDiff, "diff", file)
 	expectCLI(t, c, n2, 0, []string{"revision 1 → 2"}, "apply", file)
 	expectCLI(t, c, n1, 0, []string{"no changes"}, "apply", file)
+	expectCLI(t, c, n2, 0, []string{"undoes changes to vips.api.addresses"}, "diff", n2.Config)
 	wantConflict := []string{"at revision 2, applied by root@" + n2.Name, "based on revision 1"}
 	expectCLI(t, c, n3, 1, wantConflict, "apply", "--seen", "1", file)
 	waitUntil(t, "a node has the VIP that was added", 10*time.Second, func() bool {

@@ -233,7 +233,9 @@ func TestApplyMatchesMove(t *testing.T) {
 	base := string(must.Get(os.ReadFile(first.Config))(t))
 	apply := func(step int) {
 		must.Do(t, os.WriteFile(first.Config, []byte(base+keyGroups(step)), 0o644))
-		mustCLI(t, c, first, "apply", first.Config)
+		if out := mustCLI(t, c, first, "apply", first.Config); strings.Contains(out, "undoes") {
+			t.Errorf("quorate apply printed:\n%s\nwant no undone changes, because no other file was applied", out)
+		}
 	}
 	var afterMove [3][]string
 	for step := range afterMove {
