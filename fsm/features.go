@@ -34,6 +34,7 @@ var gatedSettings = []gatedSetting{
 	{feature.AdvertInterface, "uses vrrp.interface", firstGroup(func(g Group) bool { return g.VRRP.Interface != "" })},
 	{feature.FullWeights, "uses selects_role with a weight",
 		firstCheck(func(c Check) bool { return c.SelectsRole && c.Weight != 0 })},
+	{feature.DaemonStopHook, "uses a stop hook", firstHooks(func(h Hooks) bool { return len(h.Stop) > 0 })},
 }
 
 // checkFeatureLevels rejects a configuration that uses a feature newer than the cluster's format

@@ -24,6 +24,9 @@ type Hooks struct {
 	// Rerun says when the commands run again without a change of state. It requires format version
 	// 8.
 	Rerun RerunPolicy `json:",omitempty"`
+	// Stop runs once when a member's daemon stops, after all other commands, whether or not the member
+	// held the group. It requires format version 11.
+	Stop []string `json:",omitempty" secret:"arguments"`
 }
 
 // A RerunPolicy says when hooks run again although the state of their group has not changed.
@@ -60,12 +63,14 @@ func (h Hooks) EffectiveRerun() RerunPolicy {
 }
 
 // Any reports whether at least one hook is set.
-func (h Hooks) Any() bool { return len(h.BeforeActive)+len(h.Active)+len(h.Backup)+len(h.Fault) > 0 }
+func (h Hooks) Any() bool {
+	return len(h.BeforeActive)+len(h.Active)+len(h.Backup)+len(h.Fault)+len(h.Stop) > 0
+}
 
 // forEach calls fn with the configuration key and argv of each hook that is set.
 func (h Hooks) forEach(fn func(key string, argv []string)) {
-	keys := []string{"before_active", "active", "backup", "fault"}
-	for i, argv := range [][]string{h.BeforeActive, h.Active, h.Backup, h.Fault} {
+	keys := []string{"before_active", "active", "backup", "fault", "stop"}
+	for i, argv := range [][]string{h.BeforeActive, h.Active, h.Backup, h.Fault, h.Stop} {
 		if len(argv) > 0 {
 			fn(keys[i], argv)
 		}

@@ -187,6 +187,9 @@ vips:
     #   # The program to run when this node becomes ineligible for the group. With before_active, it
     #   # defaults to backup. (same as active)
     #   fault: [/usr/local/bin/alarm]
+    #   # The program to run once when the daemon stops, after all other hooks, whether or not this
+    #   # node held the group. It gets at most 10s. (same as active)
+    #   stop: [/usr/local/bin/alarm, stopped]
     #   # The time after which a hook and its child processes are killed. (10ms to 1h; default: 30s)
     #   timeout: 30s
     #   # How often a failed active hook is retried while this node holds the group. The delay
@@ -377,6 +380,9 @@ checks:
 #   # The program to run when this node becomes ineligible for the group. With before_active, it
 #   # defaults to backup. (same as active)
 #   fault: [/usr/local/bin/alarm]
+#   # The program to run once when the daemon stops, after all other hooks, whether or not this node
+#   # held the group. It gets at most 10s. (same as active)
+#   stop: [/usr/local/bin/alarm, stopped]
 #   # The time after which a hook and its child processes are killed. (10ms to 1h; default: 30s)
 #   timeout: 30s
 #   # How often a failed active hook is retried while this node holds the group. The delay starts at

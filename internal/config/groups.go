@@ -122,9 +122,9 @@ func (c *checker) checkPlacement(group *value, g *fsm.Group) {
 // checkHooks rejects a hooks section that names no program.
 func (c *checker) checkHooks(v *value, h *fsm.Hooks) {
 	isSet := func(key string) bool { return !v.child(key).isAbsent() }
-	if v.isValid() && !slices.ContainsFunc([]string{"before_active", "active", "backup", "fault"}, isSet) {
+	if v.isValid() && !slices.ContainsFunc([]string{"before_active", "active", "backup", "fault", "stop"}, isSet) {
 		c.reject(v, "defines no hook",
-			"set before_active, active, backup or fault to a list of the program and its arguments, or omit the key")
+			"set before_active, active, backup, fault or stop to a list of the program and its arguments, or omit the key")
 		*h = fsm.Hooks{}
 	}
 }

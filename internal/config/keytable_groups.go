@@ -407,6 +407,16 @@ var hookKeys = &section{path: "hooks", keys: []key{
 			"to backup",
 	},
 	{
+		name:        "stop",
+		kind:        kindText,
+		form:        formCommand,
+		aliases:     []string{"notify_stop"},
+		constraints: "same as active",
+		example:     "[/usr/local/bin/alarm, stopped]",
+		doc: "the program to run once when the daemon stops, after all other hooks, whether or not this node held " +
+			"the group. It gets at most 10s",
+	},
+	{
 		name:        "timeout",
 		kind:        kindDuration,
 		minDuration: 10 * time.Millisecond,

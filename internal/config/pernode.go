@@ -95,7 +95,7 @@ func WithCommandsOf(node string, doc fsm.Document) fsm.Document {
 	doc.Groups = slices.Clone(doc.Groups)
 	for i := range doc.Groups {
 		h := &doc.Groups[i].Hooks
-		for _, argv := range []*[]string{&h.BeforeActive, &h.Active, &h.Backup, &h.Fault} {
+		for _, argv := range []*[]string{&h.BeforeActive, &h.Active, &h.Backup, &h.Fault, &h.Stop} {
 			*argv = commandOnNode(*argv, node)
 		}
 	}

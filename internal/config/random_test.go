@@ -45,7 +45,7 @@ func randomArgv(r *rand.Rand) []string {
 }
 
 func randomHooks(r *rand.Rand) fsm.Hooks {
-	return fsm.Hooks{Active: randomArgv(r), Backup: randomArgv(r), Fault: randomArgv(r)}
+	return fsm.Hooks{Active: randomArgv(r), Backup: randomArgv(r), Fault: randomArgv(r), Stop: randomArgv(r)}
 }
 
 func randomCheck(r *rand.Rand, name string) fsm.Check {
@@ -221,7 +221,7 @@ var ruled = []string{
 	"id", "version", "checksum", "password", "min_ttl", "max_ttl",
 	"http", "tcp", "icmp", "command", "process", "file", "systemd",
 	"url", "host", "match", "ca", "insecure", "argv", "user", "path",
-	"before_active", "active", "backup", "fault",
+	"before_active", "active", "backup", "fault", "stop",
 	"priority", "status", "selects_role", "owner_only", "start_period",
 }
 

@@ -26,6 +26,11 @@ type checksAndHooks struct {
 	fifo     *hooks.Notifier
 	record   *hooks.RecordFile
 	revision uint64 // the configuration revision last applied; used only by the caller of onConfig
+
+	// listStopHooks returns the programs to run last. It is nil in shadow mode.
+	listStopHooks func() []core.RunHook
+	// expendableTime is how long expendable hooks have run between the stop request and the agent's exit.
+	expendableTime time.Duration
 }
 
 // newChecksAndHooks returns a checksAndHooks that reports its results through post. For
@@ -111,7 +116,7 @@ func (c *checksAndHooks) SetOwnerChecks(group string, run bool) { c.checks.SetAc
 
 // startHooks starts the writer of the FIFO. It is not one of the agent's tasks because it must outlive
 // the agent. The returned function waits for the agent's last transitions, and for the hooks that an
-// abrupt shutdown has left.
+// abrupt shutdown has left. It then runs the stop hooks.
 func (c *checksAndHooks) startHooks(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	var wg sync.WaitGroup
@@ -120,8 +125,20 @@ func (c *checksAndHooks) startHooks(ctx context.Context) (stop func()) {
 		notify(finalStopMessage)
 		cancel()
 		wg.Wait()
-		c.hooks.Close()
+		c.closeRunner()
 		c.record.Flush()
 		serviceManager.flush(time.Second)
+	}
+}
+
+// closeRunner runs the stop hooks in the time that other expendable hooks have left.
+func (c *checksAndHooks) closeRunner() {
+	var last []core.RunHook
+	if c.listStopHooks != nil {
+		last = c.listStopHooks()
+	}
+	c.hooks.Close(last, expendableStopTimeout-c.expendableTime)
+	if len(last) > 0 {
+		notify(finalStopMessage) // the stop hooks take no time from the rest of the shutdown
 	}
 }

@@ -103,6 +103,7 @@ func (n *liveNode) openHost(a *agent.Config, f *fence.Fence) error {
 	a.VRRP = vmacSpeaker{n.speaker, n.macs}
 	a.Transitions = transitionListeners{n}
 	a.Services = n.services
+	n.services.listStopHooks = n.listStopHooks
 	a.Core.ServiceRecord = n.services.record.Load()
 	a.SaveServiceRecord = n.services.record.Save
 	return nil

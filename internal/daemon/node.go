@@ -41,6 +41,8 @@ type node struct {
 	describe func(*nodestatus.Status)
 	// altNames holds the alternative names of interfaces by index; the configuration can refer to them.
 	altNames map[int][]string
+	// storedState is the result of readUnappliedLog, or nil.
+	storedState *fsm.State
 
 	// The fields below are nil until they are opened.
 	kernel  *kernel.Kernel
@@ -180,12 +182,13 @@ func (n *node) awaitStop(ctx context.Context) error {
 	select {
 	case <-n.opt.Stop:
 		notify(stoppingMessage(n.document()))
+		n.readUnappliedLog()
 		n.post(core.Stop{})
 		var wg sync.WaitGroup
 		wg.Go(func() { n.endStopDelayOnRequest(ctx) })
 		awaitShutdown(ctx, n.agent.Stopping(), notify)
 		wg.Wait()
-		superviseStop(ctx, n.services.hooks, notify, n.log)
+		n.services.expendableTime = superviseStop(ctx, n.services.hooks, notify, n.log)
 	case <-ctx.Done():
 	}
 	return nil

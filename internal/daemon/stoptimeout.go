@@ -53,8 +53,9 @@ func awaitShutdown(ctx context.Context, begun <-chan struct{}, send func(state s
 // that has been running longest, once that delays the stop.
 //
 // Expendable hooks are cut short after expendableStopTimeout. systemd may queue the jobs of other units behind
-// the daemon's stop, so a script that runs systemctl would wait for its whole timeout of an hour.
-func superviseStop(ctx context.Context, runner hookRunner, send func(state string), log *slog.Logger) {
+// the daemon's stop, so a script that runs systemctl would wait for its whole timeout of an hour. superviseStop
+// returns how long expendable hooks have run.
+func superviseStop(ctx context.Context, runner hookRunner, send func(state string), log *slog.Logger) time.Duration {
 	extender := newTimeoutExtender(send)
 	began := time.Now()
 	var expendableTime time.Duration
@@ -76,6 +77,7 @@ func superviseStop(ctx context.Context, runner hookRunner, send func(state strin
 			runner.CutShortExpendable()
 		}
 	}
+	return expendableTime
 }
 
 // A timeoutExtender extends the start or stop timeout while the fence or the shutdown makes

@@ -71,13 +71,17 @@ func TestSuperviseStop(t *testing.T) {
 			defer cancel()
 			killAfter := stuckTimeout
 			var log strings.Builder
-			superviseStop(ctx, r, func(state string) {
+			expendableTime := superviseStop(ctx, r, func(state string) {
 				if elapsed := time.Since(r.start); elapsed < killAfter {
 					killAfter = max(killAfter, elapsed+extensionIn(state))
 				}
 			}, slog.New(slog.NewTextHandler(&log, nil)))
 			if (r.end - tt.wantEnd).Abs() > hookPollInterval {
 				t.Errorf("%s: the hooks ended after %v, want %v", name, r.end, tt.wantEnd)
+			}
+			if isUsedUp := expendableTime >= expendableStopTimeout; isUsedUp != r.isCut {
+				t.Errorf("%s: superviseStop = %v with the hooks cut short = %t, want %v only if they were",
+					name, expendableTime, r.isCut, expendableStopTimeout)
 			}
 			if margin := killAfter - r.end; margin < 5*time.Second || margin > stopExtension {
 				t.Errorf("%s: the daemon is killed %v after the hooks, want 5s to %v", name, margin, stopExtension)

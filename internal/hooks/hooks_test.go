@@ -76,7 +76,7 @@ func newRunner(t *testing.T) (*Runner, *recorder) {
 		Log:     slog.New(slog.NewTextHandler(rec, &slog.HandlerOptions{Level: slog.LevelDebug})),
 	})
 	r.abortTimeout = eventually.Slack
-	t.Cleanup(r.Close)
+	t.Cleanup(func() { r.Close(nil, 0) })
 	return r, rec
 }
 
@@ -186,7 +186,7 @@ func TestCloseWaits(t *testing.T) {
 	r, rec := newRunner(t)
 	r.Start(activeHook("web", rec.argv(`sleep 0.1; echo first >>$OUT`)))
 	r.Start(activeHook("web", rec.argv(`echo last >>$OUT`)))
-	r.Close()
+	r.Close(nil, 0)
 	if got, want := rec.lines(), []string{"first", "last"}; !slices.Equal(got, want) {
 		t.Errorf("hook runs when Close returned = %q, want all queued hooks: %q", got, want)
 	}
@@ -199,7 +199,7 @@ func TestCloseKills(t *testing.T) {
 	r.Start(activeHook("web", rec.argv(`echo begun >>$OUT; sleep 1000`)))
 	r.Start(activeHook("web", rec.echo("never")))
 	rec.await(t, 1)
-	r.Close()
+	r.Close(nil, 0)
 	rec.result(t)
 	rec.result(t)
 	if got := rec.lines(); len(got) != 1 {

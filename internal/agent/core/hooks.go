@@ -21,6 +21,8 @@ const (
 	HookActive       Hook = "active"
 	HookBackup       Hook = "backup"
 	HookFault        Hook = "fault"
+	// HookDaemonStop is not a state of a group. The daemon runs it after the core has finished.
+	HookDaemonStop Hook = "stop"
 )
 
 // IsStart reports whether the hook starts the group's service.
@@ -94,7 +96,8 @@ type (
 		// IsNotification is true if the program has no effect on the service. See AreNotifications.
 		IsNotification bool
 		// IsExpendable is true if the program must not hold up the daemon's stop: it is imported
-		// from keepalived, which does not wait for its scripts, and no move waits for it.
+		// from keepalived, which does not wait for its scripts, and no move waits for it. So is every
+		// program of HookDaemonStop.
 		IsExpendable bool
 		HookInput
 	}

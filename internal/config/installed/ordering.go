@@ -13,10 +13,12 @@ import (
 )
 
 // This file warns of a deadlock. If the daemon's unit is ordered after another unit, systemd runs no job
-// for that unit while the daemon is stopping. A stopping daemon waits for its backup and fault hooks, so
-// those must not wait for such a job.
+// for that unit while the daemon is stopping. A stopping daemon waits for its backup, fault and stop
+// hooks, so those must not wait for such a job.
 
 var (
+	// runsAtStop matches the keys of the hooks that a stopping daemon runs.
+	runsAtStop = regexp.MustCompile(`hooks\.(?:backup|fault|stop)$`)
 	// systemctlCall matches a call of systemctl. Its group holds the arguments.
 	systemctlCall = regexp.MustCompile(`\bsystemctl\s([^;&|()<>]*)`)
 	// skipsOrdering matches the options with which systemctl does not wait for other jobs.
@@ -27,8 +29,8 @@ var (
 	jobVerbs = []string{"stop", "reload", "restart", "try-restart", "reload-or-restart", "try-reload-or-restart"}
 )
 
-// reviewOrdering warns about each backup or fault hook that waits for a job of a systemd unit which is
-// ordered before the daemon. It reads the scripts from root.
+// reviewOrdering warns about each backup, fault or stop hook that waits for a job of a systemd unit which
+// is ordered before the daemon. It reads the scripts from root.
 func reviewOrdering(root fs.FS, doc fsm.Document, daemon unitfile.Unit) []config.Problem {
 	after := strings.Fields(strings.Join(daemon.Values("After"), " "))
 	if len(after) == 0 {
@@ -38,8 +40,7 @@ func reviewOrdering(root fs.FS, doc fsm.Document, daemon unitfile.Unit) []config
 	seen := map[string]bool{}
 	for _, a := range doc.Actions() {
 		c, ok := a.Does.(fsm.CommandCheck)
-		isStopHook := strings.HasSuffix(a.Path, "hooks.backup") || strings.HasSuffix(a.Path, "hooks.fault")
-		if !ok || !isStopHook {
+		if !ok || !runsAtStop.MatchString(a.Path) {
 			continue
 		}
 		r := reviewer{problems: &p, key: a.Path}

@@ -43,6 +43,7 @@ func TestReviewOrdering(t *testing.T) {
 	}
 	stop := []string{"/usr/bin/systemctl", "stop", "app"}
 	wantProblem(t, "cluster-wide hook", review(fsm.Document{Hooks: fsm.Hooks{Fault: stop}}), "hooks.fault")
+	wantProblem(t, "stop hook", review(group(fsm.Hooks{Stop: stop})), "hooks.stop")
 	wantProblem(t, "active hook", review(group(fsm.Hooks{Active: stop})), "")
 	delete(root, dropIn)
 	wantProblem(t, "no ordering", review(group(fsm.Hooks{Backup: stop})), "")

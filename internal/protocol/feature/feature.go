@@ -114,6 +114,7 @@ const (
 	WitnessBacklog Gate = 11
 	FullWeights    Gate = 11 // fsm.Report.FullWeights, and selects_role with a weight
 	ReleaseReasons Gate = 11 // fsm.Report.Released
+	DaemonStopHook Gate = 11 // the hook named stop
 )
 
 // In reports whether a cluster or a node at the given level has the feature.
