@@ -70,7 +70,7 @@ func (t *translation) reportHookConditions() {
 		"killed after hooks.timeout, imported as the maximum of %s", config.FormatDuration(protocol.ImportedHookTimeout))
 	if c, ok := findCommand(all, "", "backup"); ok {
 		t.report(c.stmt, Changed, "when the owner's daemon stops, quorate runs the backup hook, with "+
-			"QUORATE_REASON=shutdown; keepalived runs only notify_stop, and notify with STOP. The hook also runs when "+
+			"QUORATE_REASON=shutdown, which keepalived does not. The hook also runs when "+
 			"the group is deleted, but not before the active hook of a node that starts as the owner")
 	}
 }

@@ -133,7 +133,7 @@ func (in *instance) readStatement(s *statement) {
 		in.readAuth(s)
 	case "track_interface", "track_script", "track_file", "track_process":
 		in.tracks = append(in.tracks, in.readTrackRefs(s)...)
-	case "notify", "notify_master", "notify_backup", "notify_fault":
+	case "notify", "notify_master", "notify_backup", "notify_fault", "notify_stop":
 		in.hooks = append(in.hooks, in.readNotify(s)...)
 		in.byKeyword["notify"] = cmp.Or(in.byKeyword["notify"], s)
 	case "garp_master_repeat":

@@ -74,7 +74,7 @@ func (t *translation) checkOutputSize() bool {
 		mappings := len(g.Specs) + len(g.Routes) + len(g.Rules)
 		values += perGroup + perMapping*mappings + 2*len(g.Priority)
 		values += len(g.Addresses) + len(g.VRRP.Unicast) + len(g.Checks) + len(g.TrackInterfaces)
-		values += len(g.Hooks.Active) + len(g.Hooks.Backup) + len(g.Hooks.Fault)
+		values += len(g.Hooks.Active) + len(g.Hooks.Backup) + len(g.Hooks.Fault) + len(g.Hooks.Stop)
 		for _, name := range g.Checks {
 			c, uncounted := checks[name]
 			delete(checks, name)

@@ -11,7 +11,7 @@ const (
 	lateText     = "not supported: a router that was delayed learns the current state only from the next advert"
 	serviceText  = "set this in quorate's systemd unit instead"
 	startText    = "use ExecStartPre= in the systemd unit"
-	stopText     = "quorate has no hook for daemon shutdown; use ExecStopPost= in the systemd unit"
+	stopText     = "use ExecStopPost= in the systemd unit"
 	priorityText = "priority changes are not written to the FIFO; use the events and metrics instead"
 	QuorumText   = "a process health check does not count processes; use a command check that does"
 )
@@ -120,8 +120,7 @@ var Global = build(rootAndGlobalRows, []row{
 var trackAndNotifyRows = []row{
 	{"track_interface track_script track_file track_process", translatedList},
 	{"track_bfd", reportedBlock(Lost, bfdText)},
-	{"notify_master notify_backup notify_fault notify", translatedValue},
-	{"notify_stop", reportedValue(Lost, stopText)},
+	{"notify_master notify_backup notify_fault notify_stop notify", translatedValue},
 	{"notify_priority_changes", reportedValue(Lost, priorityText)},
 	{"smtp_alert", reportedValue(Lost, mailText)},
 }

@@ -63,7 +63,26 @@ func TestMixedSteps(t *testing.T) {
 		wantOwner("after the rollback of step 4", afterFailback)
 		n2.stopDaemon()
 		wantOwner("after quorate has stopped", n1)
+		// On a busy machine, keepalived can end a script before that has written its line.
+		want, got := s.scriptsRunAtStop(n1), s.scriptsRunAtStop(n2)
+		if slices.ContainsFunc(want, func(name string) bool { return !slices.Contains(got, name) }) {
+			t.Errorf("the scripts that ran with STOP = %q under quorate, want %q as under keepalived", got, want)
+		}
 	})
+}
+
+// scriptsRunAtStop returns the second argument of each run of a notify script with STOP on a server, sorted.
+func (s *site) scriptsRunAtStop(srv *server) (names []string) {
+	for script, runs := range s.observe().Scripts {
+		words := strings.Fields(script)
+		for _, state := range runs {
+			if words[0] == srv.Name && state == "STOP" {
+				names = append(names, words[2])
+			}
+		}
+	}
+	slices.Sort(names)
+	return names
 }
 
 // awaitYielded waits until the server's daemon reports all groups as yielded.
