@@ -37,18 +37,16 @@ var lvsSteps = []lvsStep{
 	{name: "import", do: (*lvsPair).importConfigs, owner: "n1", vrrpOnly: true},
 	{name: "cut-over", do: follow("Edit the sync daemon", "Cut over"), owner: "n1"},
 	{name: "checks", do: (*lvsPair).checkMigrated, owner: "n1"},
-	{name: "drain", do: onN1("quorate drain n1"), owner: "n2", keepsConnections: true},
-	{name: "failback", do: onN1("quorate undrain n1"), owner: "n1", keepsConnections: true},
-	{name: "keepalived stops on the owner", do: onN1("systemctl stop keepalived"), owner: "n2"},
-	{name: "keepalived starts again", do: onN1("systemctl start keepalived"), owner: "n1"},
-	{name: "the owner shuts down", do: func(p *lvsPair, ctx context.Context) error {
-		return shutDown(ctx, p.machines[0])
-	}, owner: "n2"},
-	{name: "it boots", do: func(p *lvsPair, ctx context.Context) error { return p.machines[0].boot(ctx) }, owner: "n1"},
+	{name: "drain", do: onN1(script("quorate drain n1")), owner: "n2", keepsConnections: true},
+	{name: "failback", do: onN1(script("quorate undrain n1")), owner: "n1", keepsConnections: true},
+	{name: "keepalived stops on the owner", do: onN1(script("systemctl stop keepalived")), owner: "n2"},
+	{name: "keepalived starts again", do: onN1(script("systemctl start keepalived")), owner: "n1"},
+	{name: "the owner shuts down", do: onN1(shutDown), owner: "n2"},
+	{name: "the previous owner boots", do: onN1(boot), owner: "n1"},
 	{name: "checks after the reboot", do: (*lvsPair).checkMigrated, owner: "n1"},
 	{name: "undo", do: follow("Undo the cut-over"), owner: "n1"},
 	{name: "checks after the undo", do: follow(lvsCheckSection), owner: "n1", vrrpOnly: true},
-	{name: "keepalived fails over", do: onN1("systemctl stop keepalived"), owner: "n2", vrrpOnly: true},
+	{name: "keepalived fails over", do: onN1(script("systemctl stop keepalived")), owner: "n2", vrrpOnly: true},
 }
 
 const lvsCheckSection = "Check the load balancer"
@@ -114,9 +112,9 @@ func (p *lvsPair) runStep(ctx context.Context, step lvsStep) (verdict, error) {
 	return p.probe.evaluate(from, lab.Now())
 }
 
-// onN1 returns an action that runs a shell script on n1, the preferred owner.
-func onN1(text string) func(*lvsPair, context.Context) error {
-	return func(p *lvsPair, ctx context.Context) error { return script(text)(ctx, p.machines[0]) }
+// onN1 returns an action that performs step on n1, the preferred owner.
+func onN1(step func(context.Context, *machine) error) func(*lvsPair, context.Context) error {
+	return func(p *lvsPair, ctx context.Context) error { return step(ctx, p.machines[0]) }
 }
 
 // follow returns an action that runs the commands in the given sections of lvsPage verbatim, and
@@ -158,23 +156,29 @@ func (p *lvsPair) runCommand(ctx context.Context, c readme.Command) error {
 	return nil
 }
 
-// noKeepalivedAdvice fails if a command has anything to say against the keepalived that runs beside
-// quorate. doctor may have other findings on an emulated machine.
+// noKeepalivedAdvice fails if a command mentions keepalived other than in the list of health checks.
+// Findings about other things, such as a slow disk, are normal on an emulated machine.
 const noKeepalivedAdvice = `set -e
 quorate status --wait 10m
 quorate check /etc/quorate/quorate.yaml >/run/advice 2>&1 || { cat /run/advice; exit 1; }
 quorate status >>/run/advice 2>&1 || [ $? = 1 ]
-quorate doctor >>/run/advice 2>&1 || [ $? = 1 ]
+quorate doctor --time 8s >>/run/advice 2>&1 || [ $? = 1 ]
 cat /run/advice
-! grep -i keepalived /run/advice`
+grep -q '^health check keepalived: process keepalived' /run/advice
+! grep -v '^ *health check' /run/advice | grep -i keepalived`
 
 // checkMigrated runs the checks of the page, and quorate's own on both machines.
 func (p *lvsPair) checkMigrated(ctx context.Context) error {
 	if err := follow(lvsCheckSection)(p, ctx); err != nil {
 		return err
 	}
-	_, err := p.runOnAll(ctx, noKeepalivedAdvice)
-	return err
+	// One at a time: two doctors at once overload the machines, and then skip tests.
+	for _, m := range p.machines {
+		if _, err := m.run(ctx, noKeepalivedAdvice); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // awaitService waits until owner holds the VIPs, and each virtual server serves a new connection.

@@ -46,7 +46,7 @@ ip route add %s via %s`, p.outside.IPv4, natVIP))
 	if err != nil {
 		return nil, err
 	}
-	if p.witnessToken, err = startWitness(ctx, l, opt.binary); err != nil {
+	if p.witnessToken, err = startWitness(ctx, l, share); err != nil {
 		return nil, err
 	}
 	if err := generateKey(opt.binary, share); err != nil {
@@ -74,13 +74,18 @@ func addRealServer(l *lab.Lab, name string, n int, setup string) (*lab.Host, err
 	return h, h.ServeTCP()
 }
 
-// startWitness starts a shared witness on a new host, and returns its witness token.
-func startWitness(ctx context.Context, l *lab.Lab, binary string) (string, error) {
+// startWitness starts a shared witness on a new host, and returns its witness token. It runs the
+// program from the machines' package, because the cluster warns about mixed versions.
+func startWitness(ctx context.Context, l *lab.Lab, share string) (string, error) {
+	root := filepath.Join(share, "witness")
+	if out, err := exec.Command("dpkg-deb", "-x", filepath.Join(share, "old.deb"), root).CombinedOutput(); err != nil {
+		return "", fmt.Errorf("unpack the package: %w: %s", err, out)
+	}
 	h, err := l.AddHost("n3", 3)
 	if err != nil {
 		return "", err
 	}
-	w := h.NewWitness(binary)
+	w := h.NewWitness(filepath.Join(root, "usr/bin/quorate"))
 	if err := w.Start(); err != nil {
 		return "", err
 	}

@@ -59,7 +59,7 @@ func (o options) selectsCluster() bool {
 func main() {
 	var opt options
 	flag.StringVar(&opt.binary, "binary", "bin/quorate",
-		"path of a quorate binary for the host, for the cluster key and the witness")
+		"path of a quorate binary for the host, used to generate the cluster key")
 	flag.StringVar(&opt.images, "images", ".cache/vm", "cache directory for the disk images")
 	flag.StringVar(&opt.out, "out", "out/vm", "directory for logs and vm.json; emptied first")
 	flag.StringVar(&opt.debian, "debian", "bookworm",
