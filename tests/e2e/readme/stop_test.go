@@ -58,12 +58,18 @@ func TestRestartWithImportedScript(t *testing.T) {
 	s := newSite(t, 3)
 	s.install(t)
 	s.orderAfterService(t)
-	s.importPair(t, `[ ! -e /root/armed ] || { rm /root/armed; systemctl reload haproxy; }`)
+	s.importPair(t, `[ ! -e /root/armed ] || { rm /root/armed; systemctl reload haproxy; }
+[ ! -e /root/armed-$3 ] || systemctl stop haproxy`)
 	s.makeOwner(t, "n1")
 	n1 := s.hosts["n1"]
 	n1.mustRun(t, "touch /root/armed && timeout 30 systemctl restart quorate")
 	n1.mustRun(t, "journalctl -o cat -u quorate | grep 'hook was cut short'")
 	s.hosts["n2"].await(t, "quorate events | grep 'backup hook failed on n1.*cut short'")
+
+	// The same deadlock ends the stop hook, but systemd still stops the service afterwards.
+	n1.mustRun(t, "touch /root/armed-STOP && timeout 30 systemctl stop quorate")
+	n1.mustRun(t, "journalctl -o cat -u quorate | grep 'hook was cut short.*state=stop'")
+	n1.await(t, "systemctl show -P ActiveState haproxy | grep -x inactive")
 }
 
 func TestDisabledUnitsAreReported(t *testing.T) {
