@@ -36,7 +36,8 @@ func SelectByNode(commands []NodeCommand) []string {
 		} else if len(c.Argv) == 0 {
 			action = "exit 0"
 		}
-		fmt.Fprintf(&text, "%s) %s;; ", c.Node, action)
+		// Without quotes, the shell would take a node named esac for its keyword.
+		fmt.Fprintf(&text, `"%s") %s;; `, c.Node, action)
 	}
 	return ShellArgs(selectPrefix + text.String() + selectSuffix)
 }
@@ -44,7 +45,8 @@ func SelectByNode(commands []NodeCommand) []string {
 var (
 	quotedPart = regexp.MustCompile(`'([^']*)'|\\(')`)
 	quotedWord = regexp.MustCompile(`(?:` + plainChar + `|'[^']*'|\\')+`)
-	nodeBranch = regexp.MustCompile(`^([\w.-]+)\) (exec|eval|exit)((?: ` + quotedWord.String() + `)+);; `)
+	// Files from earlier imports have no quotes around the node name.
+	nodeBranch = regexp.MustCompile(`^"?([\w.-]+)"?\) (exec|eval|exit)((?: ` + quotedWord.String() + `)+);; `)
 )
 
 // commandOnNode returns the command that a result of SelectByNode runs on the node. It returns argv

@@ -13,6 +13,7 @@ import (
 
 func TestSelectByNodeInShell(t *testing.T) {
 	argv := SelectByNode([]NodeCommand{
+		{"esac", []string{"/bin/echo", "keyword"}},
 		{"n1", []string{"/bin/echo", "it's", "$HOME;;", ""}},
 		{"lb-2.example", ShellArgs("echo a | tr a b # comment")},
 		{"n3", nil},
@@ -22,6 +23,7 @@ func TestSelectByNodeInShell(t *testing.T) {
 		"n1":           "it's $HOME;; \n<nil>",
 		"lb-2.example": "b\n<nil>",
 		"n3":           "<nil>",
+		"esac":         "keyword\n<nil>",
 		"n4":           "exit status 1",
 		"n5":           "no command for node n5\nexit status 1",
 	} {
@@ -48,6 +50,13 @@ func FuzzCommandOnNode(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestCommandOnNodeWithoutQuotes(t *testing.T) {
+	argv := ShellArgs(selectPrefix + "n1) exec /opt/a;; n2) exec /opt/b 2;; " + selectSuffix)
+	if got, want := commandOnNode(argv, "n2"), []string{"/opt/b", "2"}; !slices.Equal(got, want) {
+		t.Errorf("commandOnNode(%q, n2) = %q, want %q", argv, got, want)
+	}
 }
 
 func TestWithCommandsOf(t *testing.T) {

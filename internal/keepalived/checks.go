@@ -69,7 +69,7 @@ func (t *translation) isSameOnAllNodes(g *group, uses []trackerUse) bool {
 	return len(uses) == len(t.ownersOf(g)) && !slices.ContainsFunc(uses[1:], func(u trackerUse) bool {
 		a, b := u.check, uses[0].check
 		sameCommand := a.Command == nil || slices.Equal(u.argv, uses[0].argv)
-		return !sameCommand || a.TCP != b.TCP || a.Process != b.Process || !reflect.DeepEqual(a.File, b.File)
+		return !sameCommand || a.TCP != b.TCP || a.Process != b.Process
 	})
 }
 

@@ -29,28 +29,17 @@ type program struct {
 func (t *translation) reportScriptConditions(fsys fs.FS, doc fsm.Document) {
 	t.reportHookConditions()
 	t.reportPriorityArgument(doc)
-	t.reportExtraRuns(doc)
 	t.reportScriptIdioms(fsys, doc)
 	for _, n := range t.nodes {
 		if len(n.programs) == 0 {
-			n.markUnneeded(n.global.scriptUser, n.global.scriptSecurity)
 			continue
 		}
 		n.reportPrograms(fsys)
 		n.reportRepeatedScripts()
 		n.reportScriptUser(fsys)
 		n.reportEnvironment(fsys)
-		n.report(n.global.scriptSecurity, Changed, "quorate does not check who can modify a script; make sure that "+
-			"only root can write to the scripts and their directories")
-	}
-}
-
-// markUnneeded lists the statements as not needed by quorate. It skips those that are nil.
-func (r *Report) markUnneeded(all ...*statement) {
-	for _, s := range all {
-		if s != nil {
-			r.unneeded = append(r.unneeded, s.keyword())
-		}
+		n.report(n.global.scriptSecurity, Changed, "quorate does not check who can modify a script; let only root "+
+			"write to them")
 	}
 }
 
@@ -65,25 +54,11 @@ func (t *translation) reportHookConditions() {
 	if len(all) == 0 {
 		return
 	}
-	t.report(all[0].stmt, Changed, "keepalived does not wait for notify scripts, but quorate runs a group's hooks one "+
-		"at a time, passes JSON on standard input, and reports a nonzero exit status. Every hook must exit: it is "+
-		"killed after hooks.timeout, imported as the maximum of %s", config.FormatDuration(protocol.ImportedHookTimeout))
-	if c, ok := findCommand(all, "", "backup"); ok {
-		t.report(c.stmt, Changed, "when the owner's daemon stops, quorate runs the backup hook, with "+
-			"QUORATE_REASON=shutdown, which keepalived does not. The hook also runs when "+
-			"the group is deleted, but not before the active hook of a node that starts as the owner")
+	text := "hooks run one at a time and must exit with status 0 within hooks.timeout (%s)"
+	if _, ok := findCommand(all, "", "backup"); ok {
+		text += ". The backup hook also runs when the owner's daemon stops, with QUORATE_REASON=shutdown"
 	}
-}
-
-// reportExtraRuns reports, once for the whole import, that a cluster compares the results of a
-// script on its nodes before it moves a group.
-func (t *translation) reportExtraRuns(doc fsm.Document) {
-	hasScript := slices.ContainsFunc(doc.Checks, func(c fsm.Check) bool { return c.Command != nil })
-	if hasScript && !t.isStandalone() {
-		t.addFinding(filePos{}, Changed, "checks", "when a script fails on the owner, the other nodes run it out of "+
-			"schedule, and the group moves only after two failures, even with fall 1, so that a failure on all nodes "+
-			"moves nothing. A script with side effects must tolerate the extra run")
-	}
+	t.addFinding(all[0].stmt.pos, Changed, "notify scripts", text, config.FormatDuration(protocol.ImportedHookTimeout))
 }
 
 // reportPriorityArgument reports the generic notify commands of instances whose priority depends on
@@ -98,8 +73,7 @@ func (t *translation) reportPriorityArgument(doc fsm.Document) {
 		}
 		for _, f := range g.notifiers {
 			if c, ok := findCommand(f.commands, ""); ok && f.kind == "INSTANCE" {
-				t.addFinding(c.stmt.pos, Changed, "notify", "the last argument is a constant, not the node's current "+
-					"priority; use QUORATE_NODE to identify the node")
+				t.addFinding(c.stmt.pos, Changed, "notify", "the last argument is a constant, not the node's current priority")
 			}
 		}
 	}
@@ -117,6 +91,8 @@ func (m *mergedInstance) hasDifferentPriorities() bool {
 var (
 	// startsInBackground matches a line that leaves a process running.
 	startsInBackground = regexp.MustCompile(`\b(?:nohup|setsid|start-stop-daemon)\s|[^&|>]&\s*\)?$`)
+	// restartsService matches a line that starts a service.
+	restartsService = regexp.MustCompile(`\b(?:systemctl|service|rc-service|init\.d)\b.*\b(?:re)?start\b`)
 	// trapsTermination matches a line that installs a handler which SIGTERM would run.
 	trapsTermination = regexp.MustCompile(`\btrap\s.*\s(?:(?:SIG)?TERM|15|EXIT|0)\b`)
 )
@@ -128,6 +104,12 @@ func (t *translation) reportScriptIdioms(fsys fs.FS, doc fsm.Document) {
 		t.report(origins.find(m.Path), Changed, "%s starts a background process, which keeps running, but "+
 			"is killed when the daemon stops; start a service with systemctl instead",
 			m.Location)
+	}
+	for _, m := range installed.Search(fsys, fsm.Document{Checks: doc.Checks}, restartsService) {
+		if !t.isStandalone() {
+			t.report(origins.find(m.Path), Changed, "%s starts a service, which must be safe to repeat: after a "+
+				"failure on the owner, all nodes run the script once more", m.Location)
+		}
 	}
 	for _, m := range installed.Search(fsys, fsm.Document{Checks: doc.Checks}, trapsTermination) {
 		t.report(origins.find(m.Path), Changed, "%s sets a trap, which does not run at the timeout: keepalived sends "+

@@ -32,9 +32,7 @@ func importOnHost(t *testing.T, text string, files map[string]string) (fsm.Docum
 	if res.Report.IsLossy() {
 		t.Errorf("Report.IsLossy() = true, want false so that --strict passes; findings: %v", res.Report.Findings)
 	}
-	var report strings.Builder
-	must.Get(res.Report.WriteTo(&report))(t)
-	return must.Get(config.Parse("imported.yaml", res.YAML))(t).Document, report.String()
+	return must.Get(config.Parse("imported.yaml", res.YAML))(t).Document, unwrapped(t, &res.Report)
 }
 
 func TestPreservedConditions(t *testing.T) {
@@ -99,6 +97,7 @@ func TestReportedConditions(t *testing.T) {
 		},
 		{"working directory", host{conf: withScript("script ./s")}, host{conf: withScript("script s")}},
 		{"background process", host{check, shell("app >/dev/null &")}, host{check, shell("a 2>&1 &&\nb")}},
+		{"safe to repeat", host{check, shell("systemctl restart app")}, host{check, shell("systemctl is-active app")}},
 		{"SIGKILL", host{check, shell("trap cleanup INT TERM")}, host{hook("notify /opt/s"), shell("trap a TERM")}},
 		{"set command.user", host{check, defaultUser}, host{withScript("script /opt/s", "user app"), defaultUser}},
 		{"runuser", host{hook("notify /opt/s"), defaultUser}, host{hook("notify /opt/s root"), defaultUser}},

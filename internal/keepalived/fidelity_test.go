@@ -30,9 +30,7 @@ func importConfig(t *testing.T, election config.Election, texts ...string) (*con
 	}
 	opt := Options{Election: election, Cluster: "prod", Peers: peers("10.9.9.1", "10.9.9.2", "10.9.9.3")}
 	res := must.Get(Import(fsys, sources, opt))(t)
-	var report strings.Builder
-	must.Get(res.Report.WriteTo(&report))(t)
-	return must.Get(config.Parse("imported.yaml", res.YAML))(t), report.String()
+	return must.Get(config.Parse("imported.yaml", res.YAML))(t), unwrapped(t, &res.Report)
 }
 
 // instanceOn returns an instance with id 51 on an interface, with further lines in its block.
@@ -130,7 +128,7 @@ func TestPeerTTL(t *testing.T) {
 		{"max_ttl -1 min_ttl 7", 7, 255, "max_ttl -1"},
 		{"max_ttl", 1, 255, "max_ttl"},
 		{"max_ttl 0", 1, 1, "max_ttl 0"},
-		{"minttl 255", 1, 255, "minttl"},
+		{"minttl 255", 1, 255, "255, minttl"},
 	} {
 		t.Run(tc.options, func(t *testing.T) {
 			text := instanceOn("eth0", "unicast_peer { 10.0.0.2 "+tc.options+" }",

@@ -134,12 +134,12 @@ func checkValidConfig(t *testing.T, name string, b []byte) {
 }
 
 // TestSameOnAllNodes checks that the files generated for the nodes of a cluster differ only in the
-// node-local keys.
+// keys that a join replaces.
 func TestSameOnAllNodes(t *testing.T) {
 	data := samples.Read(t, "testdata")
 	shared := func(yaml []byte) string {
 		return strings.Join(slices.DeleteFunc(strings.Split(string(yaml), "\n"), func(line string) bool {
-			return slices.ContainsFunc([]string{"#", "node: ", "address: ", "fifo: "}, func(own string) bool {
+			return slices.ContainsFunc([]string{"#", "node: ", "address: "}, func(own string) bool {
 				return strings.HasPrefix(line, own)
 			})
 		}), "\n")

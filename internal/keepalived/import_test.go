@@ -171,7 +171,8 @@ func TestPeers(t *testing.T) {
 }
 
 // TestEveryKeyword imports a file with and without each keyword of the grammar. If neither the
-// output nor the report differs, the keyword is being dropped silently.
+// output nor the report differs, the keyword is being dropped silently, which is right only if the
+// grammar says that quorate does not need it.
 func TestEveryKeyword(t *testing.T) {
 	const (
 		file = "vrrp_instance V {\nWORD\n"
@@ -203,10 +204,10 @@ func TestEveryKeyword(t *testing.T) {
 		"file":             "/y",
 		"track_interface":  "eth9",
 	}
-	// These keywords matter only together with other settings: a password or peers, version 3, or a
-	// missing interface or node name.
+	// These keywords matter only together with other settings: a password or peers, version 3, a
+	// script, or a missing interface or node name.
 	contextOnly := strings.Fields(`auth_pass unicast_src_ip mcast_src_ip native_ipv6 v3_checksum_as_v2 router_id
-		default_interface vrrp_down_timer_adverts down_timer_adverts`)
+		default_interface script_user enable_script_security`)
 	n := 0
 	testKeyword := func(text, word string, k grammar.Keyword) {
 		value, ok := values[word]
@@ -236,9 +237,11 @@ func TestEveryKeyword(t *testing.T) {
 				}
 				return string(res.YAML) + report.String()
 			}
-			if result(word+" "+value) == result("") && !slices.Contains(contextOnly, word) {
-				t.Errorf("the line \"%s %s\" changes neither the output nor the report with election: %v, want it translated or reported",
-					word, value, mode)
+			isUnneeded := !k.Translated && k.Class == "" && (k.StandaloneLoss == "" || mode == config.ElectRaft)
+			hasEffect := result(word+" "+value) != result("")
+			if hasEffect == isUnneeded && !slices.Contains(contextOnly, word) {
+				t.Errorf("with election: %v, the line \"%s %s\" changes the output or the report = %t, want %t",
+					mode, word, value, hasEffect, !isUnneeded)
 			}
 		}
 		n++

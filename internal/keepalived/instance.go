@@ -24,7 +24,11 @@ type instance struct {
 	preempt        fsm.Preempt
 	source         netip.Addr
 	plainChecksum  bool // the VRRPv3 checksum omits the pseudo-header
+	strict         bool // strict_mode, or else vrrp_strict
+	usesAH         bool // keepalived sends its adverts with auth_type AH
+	isPasswordCut  bool // keepalived's password ends inside a multi-byte character
 	vips, excluded []vip
+	advertised     []netip.Addr // the entries of virtual_ipaddress that keepalived accepts
 	routes         []sourced[fsm.Route]
 	rules          []sourced[fsm.Rule]
 	announce       fsm.AnnounceConfig
@@ -86,6 +90,7 @@ func (n *node) readInstance(s *statement) {
 		stmt:          s,
 		byKeyword:     map[string]*statement{},
 		plainChecksum: n.global.plainChecksum,
+		strict:        n.global.strict,
 		announce:      n.global.announce,
 	}
 	in.Version = uint8(n.global.version)
@@ -151,7 +156,7 @@ func (in *instance) readStatement(s *statement) {
 	case "v3_checksum_as_v2":
 		in.plainChecksum = in.readBool(s) || in.plainChecksum
 	case "strict_mode":
-		in.readStrict(s)
+		in.strict = in.readStrict(s)
 	case "use_vmac":
 		if len(s.words) > 1 {
 			in.report(s, Changed, "imported as vmac: true; quorate names the interfaces itself (qv4-51-…), and always "+
@@ -241,29 +246,24 @@ func (in *instance) applyDefaults() {
 	if in.iface == "" && !in.hasKeyword("interface") && len(in.Unicast) == 0 {
 		in.report(in.stmt, Trap, "no interface and no unicast_peer: "+msgNotRun)
 	}
-	if in.source.IsValid() && len(in.Unicast) > 0 {
-		in.report(cmp.Or(in.byKeyword["unicast_src_ip"], in.byKeyword["mcast_src_ip"]), Changed,
-			"quorate sends adverts from the interface's own address")
-	}
 }
 
 func (in *instance) resolvePassword() {
 	s := in.byKeyword["auth_pass"]
 	kind := in.byKeyword["auth_type"].arg(0)
 	switch {
-	case in.Version == 3 || in.global.strict:
+	case in.Version == 3 || in.strict:
 		in.report(s, Trap, "keepalived uses no password with version 3 or vrrp_strict")
 	case kind != "PASS":
 		in.report(cmp.Or(s, in.byKeyword["auth_type"]), Lost, "quorate supports only auth_type PASS; use PASS or no "+
 			"authentication on the external routers")
+		in.usesAH = kind == "AH" && s.arg(0) != "" // keepalived ignores a type without a password
 	default:
 		in.Password = s.arg(0)
 	}
-	if maxLen := fsm.MaxVRRPPassword; len(in.Password) > maxLen {
+	if maxLen := fsm.MaxVRRPPassword; len(in.Password) > maxLen { // keepalived truncates it too
 		in.Password = strings.ToValidUTF8(in.Password[:maxLen], "")
-		in.report(s, Trap, "keepalived silently truncates the password to %d bytes, and so does the import; if that "+
-			"cuts a multi-byte character, the character is dropped, so set an alphanumeric auth_pass in every "+
-			"keepalived.conf and import again", maxLen)
+		in.isPasswordCut = len(in.Password) < maxLen
 	}
 }
 

@@ -42,7 +42,7 @@ func (n *node) filterStatements(known grammar.Keywords, scope string, all []*sta
 		case slices.Contains(strings.Fields(k.HarmlessValues), s.arg(0)),
 			k.Class == Lost && k.Shape == grammar.Value && isOff(s.arg(0)),
 			k.Class == "" && (k.StandaloneLoss == "" || !n.isStandalone()):
-			n.unneeded = append(n.unneeded, s.keyword())
+			// quorate does not need the keyword, so there is nothing to report.
 		case k.Class == "":
 			n.report(s, Lost, k.StandaloneLoss)
 		case k.Class == LVS && n.balancer.first == nil:

@@ -19,6 +19,7 @@ func (t *translation) setPeers(c *config.Config) {
 		find = t.explicitPeers
 	}
 	all := find()
+	t.peers = all
 	if len(all) == 2 && t.Witness.IsZero() {
 		t.addError(filePos{},
 			"two nodes cannot keep quorum: if either fails, the other is not a majority and must release its VIPs",

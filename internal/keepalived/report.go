@@ -4,13 +4,16 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"unicode"
+	"unicode/utf8"
 
 	"github.com/quorate/quorate/internal/keepalived/grammar"
 	"github.com/quorate/quorate/internal/util/humanize"
+	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 // Class is the category of a finding.
@@ -45,7 +48,6 @@ type Report struct {
 	HasUnknown bool
 
 	dropsSetting bool     // a finding that needs a decision concerns a setting that the output lacks
-	unneeded     []string // keywords omitted because quorate does not need them
 	overflow     *filePos // position of the first finding beyond maxFindings, if any
 }
 
@@ -79,11 +81,8 @@ func (r *Report) report(s *statement, c Class, text string, values ...any) {
 	}
 }
 
-// maxLocations is the maximum number of locations listed for a finding that occurs repeatedly.
-const maxLocations = 4
-
-// WriteTo writes the report in human-readable form, with the most important findings last.
-// Identical findings at several locations share one line.
+// WriteTo writes the report in human-readable form, with the most important findings last. Findings
+// of one class with the same text share one note.
 func (r *Report) WriteTo(w io.Writer) (int64, error) {
 	all := slices.Clone(r.Findings)
 	slices.SortStableFunc(all, func(a, b Finding) int {
@@ -94,35 +93,61 @@ func (r *Report) WriteTo(w io.Writer) (int64, error) {
 			cmp.Compare(a.Subject+a.Text, b.Subject+b.Text),
 		)
 	})
-	locations := map[Finding][]string{} // keyed by the finding with its file position cleared
-	var unique []Finding
-	for _, f := range slices.Compact(all) {
-		loc := f.filePos.String()
-		f.filePos = filePos{}
-		if locations[f] == nil {
-			unique = append(unique, f)
-		}
-		locations[f] = append(locations[f], loc)
-	}
 	var b strings.Builder
-	for _, f := range unique {
-		loc := locations[f]
-		head := humanize.JoinNonEmpty(": ", loc[0], string(f.Class), printable(f.Subject))
-		if len(loc) > maxLocations {
-			loc = append(loc[:maxLocations:maxLocations], fmt.Sprint(len(loc)-maxLocations, " more"))
+	for _, same := range slicesx.GroupBy(all, func(f Finding) Finding { return Finding{Class: f.Class, Text: f.Text} }) {
+		f := same[0]
+		// The further locations identify their subjects, but one line can have several.
+		onLine := slices.DeleteFunc(slices.Clone(same), func(o Finding) bool { return o.filePos != f.filePos })
+		subjects := dedupe(slicesx.Map(onLine, func(o Finding) string { return o.Subject }))
+		text := humanize.JoinNonEmpty(": ", printable(humanize.JoinTruncated(subjects)), printable(f.Text))
+		if others := dedupe(slicesx.Map(same, func(f Finding) filePos { return f.filePos }))[1:]; len(others) > 0 {
+			text += " (also " + formatLocations(others) + ")"
 		}
-		b.WriteString(head + ": " + printable(f.Text))
-		if len(loc) > 1 {
-			b.WriteString(" (also " + humanize.Join(loc[1:]) + ")")
-		}
-		b.WriteString("\n")
-	}
-	if len(r.unneeded) > 0 {
-		b.WriteString("not needed by quorate: " +
-			humanize.Join(slices.Compact(slices.Sorted(slices.Values(r.unneeded)))) + "\n")
+		b.WriteString(wrap(humanize.JoinNonEmpty(": ", f.filePos.String(), string(f.Class))+":", text))
 	}
 	n, err := io.WriteString(w, b.String())
 	return int64(n), err
+}
+
+// maxLocations is the maximum number of further locations that one note lists.
+const maxLocations = 20
+
+// formatLocations lists sorted positions, and names each file once: "a.conf:3, 7; b.conf:3".
+func formatLocations(all []filePos) string {
+	text := all[0].String()
+	for i := 1; i < min(len(all), maxLocations); i++ {
+		if all[i].File == all[i-1].File {
+			text += fmt.Sprint(", ", all[i].Line)
+		} else {
+			text += "; " + all[i].String()
+		}
+	}
+	if len(all) > maxLocations {
+		text += fmt.Sprintf("; %d more", len(all)-maxLocations)
+	}
+	return text
+}
+
+const (
+	reportWidth  = 100 // columns
+	reportIndent = "    "
+)
+
+// unbreakable matches the next word, or more if a reader would copy that text or search for it.
+var unbreakable = regexp.MustCompile("(?:`[^`]*`|routes: \\[[^]]*]|" + phraseCanBeMaster + "|" + phraseBothMaster + `|\S)+`)
+
+// wrap returns head and text as lines of reportWidth, of which all but the first are indented.
+func wrap(head, text string) string {
+	lines := []string{head}
+	for _, word := range unbreakable.FindAllString(text, -1) {
+		last := &lines[len(lines)-1]
+		if utf8.RuneCountInString(*last+" "+word) <= reportWidth {
+			*last += " " + word
+		} else {
+			lines = append(lines, reportIndent+word)
+		}
+	}
+	return strings.Join(lines, "\n") + "\n"
 }
 
 // maxMessageLen is the length in bytes at which text in a message is truncated.

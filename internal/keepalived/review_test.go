@@ -36,9 +36,7 @@ func importPair(t *testing.T, e config.Election, script, instance string) string
 	if res.Report.IsLossy() {
 		t.Errorf("Report.IsLossy() = true, want false so that --strict passes; findings: %v", res.Report.Findings)
 	}
-	var report strings.Builder
-	must.Get(res.Report.WriteTo(&report))(t)
-	return report.String()
+	return unwrapped(t, &res.Report)
 }
 
 func TestReview(t *testing.T) {
@@ -68,7 +66,7 @@ func TestReview(t *testing.T) {
 		},
 		{script: plain + "\nweight -60", wantNot: "weights can never"},
 		{script: plain + "\nweight -49", want: "weights move nothing", wantNot: "not the lowest"},
-		{script: plain + "\nweight -50", want: "step 3 of docs/migrate.md is not the lowest"},
+		{script: plain + "\nweight -50", want: "step 3 of docs/migrate-gradual.md is not the lowest"},
 		{script: plain, instance: "priority 20", want: "use 19 or less there", wantNot: "weights"},
 		{script: plain, instance: "priority 1", want: "take the VIPs; use the short cut-over"},
 		{script: plain + "\nweight 104", want: "may not outrank it in step 4"},

@@ -20,6 +20,7 @@ type vip struct {
 	autoInterface bool
 	// preferredLifetime is the argument of the preferred_lft option, if any.
 	preferredLifetime string
+	isDropped         bool // keepalived discards the entry because of an invalid option
 }
 
 // isPreferredIPv6 reports whether keepalived adds the VIP as a preferred IPv6 address.
@@ -62,6 +63,9 @@ func (in *instance) readVIPs(s *statement) []vip {
 		if reason == "" {
 			reason = in.readVIPOptions(&v)
 		}
+		if s.keyword() == "virtual_ipaddress" && v.IsValid() && !v.isDropped {
+			in.advertised = append(in.advertised, v.Addr())
+		}
 		if reason != "" {
 			in.report(e, Lost, reason)
 			continue
@@ -85,10 +89,11 @@ func (n *node) readVIP(v *vip) (reason string) {
 	if rest = strings.Trim(rest, ",;"); rest != "" {
 		n.addFinding(v.stmt.pos, Lost, rest, msgSecondAddress)
 	}
-	if !has || bits < 0 || bits > a.BitLen() {
+	if !has {
 		bits = a.BitLen()
-		n.report(v.stmt, Trap, "no prefix length, so it is imported as /%d, as in keepalived; quorate normally uses "+
-			"the prefix length of the subnet, such as /24 or /64", bits)
+	} else if bits < 0 || bits > a.BitLen() {
+		bits = a.BitLen()
+		n.report(v.stmt, Trap, "invalid prefix length, so it is imported as /%d, as in keepalived", bits)
 	}
 	v.Prefix = netip.PrefixFrom(a, bits)
 	_, reason, _ = values.ParseVIP(v.Prefix.String())
@@ -114,6 +119,7 @@ func (in *instance) readVIPOptions(v *vip) (reason string) {
 		badBroadcast := (name == "brd" || name == "broadcast") && !isBroadcastArg
 		labelTooLong := name == "label" && len(arg) > values.MaxInterfaceNameLen
 		if missingArg || badBroadcast || labelTooLong {
+			v.isDropped = true
 			in.addFinding(v.stmt.pos, Trap, strings.TrimSpace(name+" "+arg),
 				"invalid option value, so "+msgAddressDropped)
 		}

@@ -62,9 +62,11 @@ type Diagnostic struct {
 type reader struct {
 	fsys     *lookupFS
 	configID string
+	isCopy   bool // see File.IsCopy
 
 	defs            map[string]definition
 	out             []Line
+	included        []Inclusion
 	diags           []Diagnostic
 	includeStack    []string // paths of the files being read; each includes the next
 	displayStack    []string // the files of includeStack, as named in messages
@@ -77,20 +79,19 @@ type reader struct {
 	input    int // counts against maxInput
 }
 
-// Read preprocesses the file at path as keepalived would with the given config-id. Positions refer
-// to the file as name. Read returns only diagnostics if a limit was exceeded, because truncated
-// input would have unbalanced braces, or if there are unexpanded placeholders, because their braces
-// would be parsed as blocks.
-func Read(fsys fs.FS, path, name, configID string) ([]Line, []Diagnostic) {
-	r := &reader{fsys: &lookupFS{FS: fsys}, configID: configID, defs: map[string]definition{}}
-	r.readFile(path, name)
+// Read preprocesses f as keepalived would. It returns only diagnostics if a limit was exceeded,
+// because truncated input would have unbalanced braces, or if there are unexpanded placeholders,
+// because their braces would be parsed as blocks.
+func Read(fsys fs.FS, f File) ([]Line, []Inclusion, []Diagnostic) {
+	r := &reader{fsys: &lookupFS{FS: fsys}, configID: f.ConfigID, isCopy: f.IsCopy, defs: map[string]definition{}}
+	r.readFile(f.Path, f.Name)
 	for i := range r.diags {
 		r.diags[i].ConfigIDUsed = r.configIDUsed
 	}
 	if r.stopped || r.hasPlaceholders {
-		return nil, r.diags
+		return nil, nil, r.diags
 	}
-	return r.out, r.diags
+	return r.out, r.included, r.diags
 }
 
 func (r *reader) addError(pos Pos, text, hint string) {
@@ -221,7 +222,7 @@ func (r *reader) cleanLine(text string, pos Pos) string {
 		r.reportPlaceholder(pos, found, "")
 		return ""
 	}
-	if problem, cleaned := yamlfile.FindPasteArtifact(text); cleaned != "" {
+	if problem, cleaned := yamlfile.FindPasteArtifact(text); cleaned != "" && !curlyCommand.MatchString(text) {
 		if strings.Contains(text, "auth_pass") {
 			problem = "contains a typographic or invisible character"
 		}
@@ -230,6 +231,9 @@ func (r *reader) cleanLine(text string, pos Pos) string {
 	text, _ = yamlfile.NormalizeSpaces(text)
 	return text
 }
+
+// curlyCommand matches a command in curly quotes, for which the importer has a finding of its own.
+var curlyCommand = regexp.MustCompile(`^\s*(?:script|notify\w*)\s+[“”„‟‘’‚‛]`)
 
 // freeFormLine matches a line whose argument may contain any characters: a command, or a password
 // that does not start with a brace.
@@ -281,18 +285,16 @@ func (r *reader) include(pattern string, pos Pos) {
 	found := false
 	for _, p := range r.expandBraces(pattern, pos) {
 		name := path.Join(dir, p)
+		isFromHost := false
 		if path.IsAbs(p) {
-			name = path.Clean(p)[1:]
+			name, isFromHost = r.resolveAbsolute(p)
 		}
 		all, err := fs.Glob(r.fsys, name)
 		if err != nil {
 			r.addError(pos, fmt.Sprintf("include %s: %v", pattern, err), "correct the pattern")
 			return
 		}
-		all = slices.DeleteFunc(all, func(m string) bool {
-			info, err := fs.Stat(r.fsys, m)
-			return err == nil && info.IsDir()
-		})
+		all = slices.DeleteFunc(all, r.isDir)
 		if r.fsys.exhausted() {
 			r.stop(pos, lookupLimit)
 		}
@@ -308,6 +310,7 @@ func (r *reader) include(pattern string, pos Pos) {
 			if rest, inDir := strings.CutPrefix(m, dir+"/"); !path.IsAbs(p) && (inDir || dir == ".") {
 				displayName = path.Join(displayDir, rest)
 			}
+			r.included = append(r.included, Inclusion{pos, pattern, m, isFromHost})
 			r.readFile(m, displayName)
 			if r.input > maxInput {
 				r.stop(pos, inputLimit)
@@ -318,7 +321,7 @@ func (r *reader) include(pattern string, pos Pos) {
 	case found || r.stopped:
 	case strings.ContainsAny(pattern, "*?[{"):
 		r.addWarning(pos, "include "+pattern,
-			"no file matches; keepalived continues without it, and so does the import")
+			"no file matches; if the node has such files, copy them next to this file and import again")
 	default:
 		r.diags = append(r.diags, Diagnostic{
 			Pos:       pos,

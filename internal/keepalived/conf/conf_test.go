@@ -51,7 +51,7 @@ func TestRead(t *testing.T) {
 				"more/1.conf": {Data: []byte("first")},
 				"more/2.conf": {Data: []byte("second")},
 			}
-			lines, diags := Read(fsys, "n1.conf", "n1.conf", "high")
+			lines, _, diags := Read(fsys, File{Path: "n1.conf", Name: "n1.conf", ConfigID: "high"})
 			var got []string
 			for _, l := range lines {
 				got = append(got, l.Text)

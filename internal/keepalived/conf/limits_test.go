@@ -58,7 +58,7 @@ func TestLimits(t *testing.T) {
 			}
 			var before, after runtime.MemStats
 			runtime.ReadMemStats(&before)
-			lines, diags := Read(fsys, "main", "main", "")
+			lines, _, diags := Read(fsys, File{Path: "main", Name: "main"})
 			runtime.ReadMemStats(&after)
 			if len(lines) > 0 || len(diags) == 0 {
 				t.Fatalf("Read() = %d lines and %d diagnostics, want no lines and at least one diagnostic",

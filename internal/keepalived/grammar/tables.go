@@ -143,7 +143,6 @@ var Instance = build(trackAndNotifyRows, []row{
 	{"vrf", reportedValue(Lost, "groups on VRF interfaces are untested in this version")},
 	{"timer_expired_backup thread_timer_expired", Keyword{Shape: Value, StandaloneLoss: lateText}},
 	{"use_vmac_addr", reportedValue(Lost, "not supported: quorate creates a virtual MAC interface only through vmac")},
-	{"vmac_xmit_base", reportedValue(Changed, "with vmac, quorate sends adverts from the virtual MAC interface")},
 	{"use_ipvlan", reportedValue(Lost, "ipvlan is not supported; use vmac: true, or the interface's own MAC address")},
 	{"dont_track_primary", reportedValue(Lost, "quorate always tracks the group's own interface, and moves the VIPs "+
 		"when it loses carrier")},
@@ -152,12 +151,12 @@ var Instance = build(trackAndNotifyRows, []row{
 		"routers that send adverts")},
 	{"lvs_sync_daemon_interface", reportedValue(LVS, lvsText)},
 	{"auth_hmac", reportedBlock(Lost,
-		"quorate does not support keepalived's HMAC trailer, so peers in mode enforce reject its adverts; set mode "+
-			"receive-only on them while both are running")},
+		"quorate does not support keepalived's HMAC trailer")},
 	{`preempt accept debug owner_ignore_adverts lower_prio_no_advert garp_lower_prio_delay
 		garp_lower_prio_repeat higher_prio_send_advert
 		skip_check_adv_addr track_src_ip unicast_fault_no_peer check_unicast_src old_unicast_checksum
 		kernel_rx_buf_size no_virtual_ipaddress
+		vmac_xmit_base
 		promote_secondaries garp_master_delay garp_master_refresh_repeat garp_extra_if vmac_garp_intvl linkbeat_use_polling`,
 		unneeded},
 })

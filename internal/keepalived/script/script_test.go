@@ -43,7 +43,7 @@ func TestExecArgs(t *testing.T) {
 	}
 	for _, line := range []string{`script`, `script ""`, `script "it's"`, `script " "`} {
 		if c, ok := Parse(line); ok {
-			t.Errorf("Parse(%s) = %q, want it rejected as missing or malformed", line, c)
+			t.Errorf("Parse(%s) = %+v, want it rejected as missing or malformed", line, c)
 		}
 	}
 }

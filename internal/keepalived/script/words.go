@@ -19,6 +19,9 @@ type Command struct {
 	// Trailing holds the words that follow the command and are outside its quotes. For a script
 	// they are intended as arguments. For notify they are a user and a group.
 	Trailing []string
+	// InCurlyQuotes is true if the program's name is in typographic quotes, so that keepalived looks
+	// for a program that does not exist.
+	InCurlyQuotes bool
 }
 
 // Parse parses a line that consists of a keyword and a command. It returns false if the command is
@@ -27,6 +30,10 @@ func Parse(line string) (c Command, ok bool) {
 	all, closed := split(quoteReplacer.Replace(line))
 	if len(all) < 2 || !closed {
 		return c, false
+	}
+	if written, _ := split(line); len(written) > 1 {
+		program, _, _ := strings.Cut(written[1], " ")
+		c.InCurlyQuotes = quoteReplacer.Replace(program) != program
 	}
 	c.Text = all[1]
 	c.Trailing = all[2:]

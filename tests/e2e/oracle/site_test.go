@@ -99,7 +99,8 @@ func run(t *testing.T, h *lab.Host, args ...string) (stdout string) {
 	return out.String()
 }
 
-// offeredRoutes matches the routes that the import report tells the operator to add.
+// offeredRoutes matches the routes that the import report tells the operator to add. The report never
+// wraps them.
 var offeredRoutes = regexp.MustCompile(`routes: \[.*?\]`)
 
 // importConfs does step 1 of docs/migrate.md: it starts a shared witness, and imports the files on both
