@@ -118,11 +118,11 @@ func outputFileName(stdout io.Writer) string {
 // importNextStep names the part of the migration guide that follows an import. It leaves the other
 // commands to the guide, because they differ between the hosts and some may have been run already.
 func importNextStep(election config.Election, file string) string {
-	guide := "docs/migrate.md#1-import-the-configuration"
+	file = config.ShellQuote([]string{file})
 	if election == config.ElectVRRP {
-		guide = "docs/migrate.md#vrrp-only-mode"
+		return fmt.Sprintf("next: run `quorate check %s`, and continue with docs/migrate.md#vrrp-only-mode\n", file)
 	}
-	return fmt.Sprintf("next: run `quorate check %s`, and continue with %s\n", config.ShellQuote([]string{file}), guide)
+	return fmt.Sprintf("next: review %s, and continue with docs/migrate.md#2-read-the-report\n", file)
 }
 
 func (f importFlags) options() (keepalived.Options, error) {

@@ -80,7 +80,7 @@ func TestImportStrict(t *testing.T) {
 		code, stdout, stderr := quorate(t, "import", "--strict", "n1="+n1, "n2="+n2,
 			"--peers", "192.0.2.11,192.0.2.12,192.0.2.13")
 		endsWithNextStep := strings.Contains(stderr, "next:") &&
-			strings.HasSuffix(stderr, "continue with docs/migrate.md#1-import-the-configuration\n")
+			strings.HasSuffix(stderr, "continue with docs/migrate.md#2-read-the-report\n")
 		if code != exitOK || !endsWithNextStep || strings.Contains(stdout, "next:") {
 			t.Errorf("import --strict %s: exit %d, want exit 0 and the next step on stderr only; output:\n%s%s",
 				n1, code, stdout, stderr)

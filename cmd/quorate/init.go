@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -23,6 +22,7 @@ import (
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/host/stale"
 	"github.com/quorate/quorate/internal/initsys"
+	"github.com/quorate/quorate/internal/keepalived"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/preflight"
 	"github.com/quorate/quorate/internal/termui"
@@ -61,7 +61,9 @@ daemon.
 On the first node, init prompts for any settings that are not given as flags, and prints a
 command with a join token to run on each other node. Keep the join token secret: it gives access
 to the cluster key for 15 minutes, or until all nodes have joined. --invite prints a new join
-token and revokes the previous one.
+token and revokes the previous one. It also creates the cluster key if the host has neither a key
+nor data, as after "quorate import". A host that joins with an imported file must use the name that
+the import gave it, which the printed command includes.
 
 On a virtual machine, init writes lease: 3s and renew: 250ms, so that a live migration causes no
 failover. With --lease it writes only that key. The nodes that join get the same keys.
@@ -112,11 +114,11 @@ func (o *initOptions) run(cmd *cobra.Command, args []string) error {
 	case o.undo:
 		return o.undoInit(cmd)
 	case o.invite:
-		cfg, err := config.Load(o.file)
+		files, err := setup.LoadConfig(o.file)
 		if err != nil {
 			return err
 		}
-		return o.issueJoinToken(cmd, cfg)
+		return o.issueJoinToken(cmd, files)
 	}
 	if err := setup.CheckUninitialized(o.file, config.DefaultDataDir); err != nil {
 		return err
@@ -233,7 +235,7 @@ func (o *initOptions) initFirstNode(cmd *cobra.Command) error {
 	if err := o.checkAndStartDaemon(cmd, files); err != nil || len(files.Config.Peers) == 1 {
 		return err
 	}
-	return o.issueJoinToken(cmd, files.Config)
+	return o.issueJoinToken(cmd, files)
 }
 
 // joinCluster sets up this host as a node of an existing cluster, using the join token.
@@ -280,6 +282,10 @@ func (o *initOptions) checkAndStartDaemon(cmd *cobra.Command, files setup.Files)
 	if o.noStart {
 		return nil
 	}
+	if files.Imported != nil && sharesVIPsWithKeepalived(files.Config) {
+		return writeOutput(out, "the daemon was not started, because keepalived is running with the same VIPs; "+
+			"continue with docs/migrate.md#4-cut-over\n")
+	}
 	how, err := setup.StartDaemon(cmd.Context(), o.file, files.Config)
 	if err != nil {
 		return err
@@ -287,73 +293,11 @@ func (o *initOptions) checkAndStartDaemon(cmd *cobra.Command, files setup.Files)
 	return writeOutput(out, "the daemon is running "+how+"\n")
 }
 
-// issueJoinToken creates a join token and prints the command that the other nodes run to join.
-func (o *initOptions) issueJoinToken(cmd *cobra.Command, cfg *config.Config) error {
-	missing := queryClusterInfo(cmd.Context(), cfg).MissingPeers(cfg)
-	switch {
-	case len(setup.OtherPeers(cfg)) == 0:
-		return fmt.Errorf("%s lists no other node: add at least two to peers: first", o.file)
-	case len(missing) == 0:
-		return fmt.Errorf("all nodes listed in %s have already joined: add the new node to peers: first", o.file)
-	}
-	tok, err := setup.IssueJoinToken(o.file, cfg, o.tokenTTL)
-	if err != nil {
-		return err
-	}
-	hosts := slicesx.Map(missing, func(peer netip.AddrPort) string { return peer.Addr().String() })
-	arg := tok.String()
-	if strings.Contains(arg, "[") { // some shells treat the brackets of an IPv6 address as a glob
-		arg = "'" + arg + "'"
-	}
-	return printf(cmd, "\nNow run this on %s before %s. Keep the join token secret: it gives access to the cluster "+
-		"key.\n\n  quorate init --join %s\n\n",
-		strings.Join(hosts, " and "), tok.Expires.Format("15:04"), arg)
-}
-
-func readJoinToken(cmd *cobra.Command) (string, error) {
-	b, err := io.ReadAll(io.LimitReader(cmd.InOrStdin(), 4096))
-	if err != nil {
-		return "", fmt.Errorf("read the join token: %w", err)
-	}
-	return string(b), nil
-}
-
-// newServeJoinTokenCommand returns the hidden command that `quorate init` leaves running in the
-// background while its join token is valid.
-func newServeJoinTokenCommand() *cobra.Command {
-	return &cobra.Command{
-		Use:     setup.ServeCommand + " FILE",
-		Hidden:  true,
-		Args:    exactArgs(1, "a configuration file"),
-		Short:   "Serve a join token (started by `quorate init`)",
-		Example: "  quorate serve-invitation /etc/quorate/quorate.yaml",
-		RunE: func(cmd *cobra.Command, args []string) error {
-			tok, err := readJoinToken(cmd)
-			if err != nil {
-				return err
-			}
-			return setup.ServeJoinToken(cmd.Context(), args[0], tok, queryClusterInfo)
-		},
-	}
-}
-
-// queryClusterInfo asks the daemon for the reachable members and the active cluster configuration.
-// If the daemon does not respond or the cluster has not formed yet, the result is empty and the
-// join server relies on the configuration file alone.
-func queryClusterInfo(ctx context.Context, cfg *config.Config) (c setup.ClusterInfo) {
-	client := api.NewClient(cfg.Socket, version)
-	defer client.Close()
-	if st, err := client.Status(ctx); err == nil && st.State != nodestatus.NodeRemoved {
-		for _, m := range st.Members {
-			if addr, err := netip.ParseAddrPort(m.Address); err == nil && m.Alive {
-				c.Reachable = append(c.Reachable, addr)
-			}
-		}
-	}
-	if state, err := client.State(ctx); err == nil {
-		c.Document = new(state.Document.OnlyPart(""))
-	}
-	return c
+// sharesVIPsWithKeepalived reports whether keepalived runs on this host with one of the VIPs. The daemon
+// would block that VIP, so keepalived could no longer take over.
+func sharesVIPsWithKeepalived(cfg *config.Config) bool {
+	isVIP := slicesx.Set(cfg.Document.Addrs())
+	return slices.ContainsFunc(keepalived.RunningAddresses(), func(a netip.Addr) bool { return isVIP[a] })
 }
 
 // checkCanLeave returns an error if the local daemon is running and its cluster has other members.

@@ -8,12 +8,13 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/config/values"
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 // setPeers sets the peers, the node address and the witness of c. It uses Options.Peers if the
-// caller provided them, and otherwise the unicast peers in the files.
-func (t *translation) setPeers(c *config.Config) {
+// caller provided them, and otherwise the unicast peers in the files. It returns the names of the peers.
+func (t *translation) setPeers(c *config.Config) config.ImportedNames {
 	find := t.peersFromUnicast
 	if len(t.Peers) > 0 {
 		find = t.explicitPeers
@@ -28,7 +29,11 @@ func (t *translation) setPeers(c *config.Config) {
 				"or import as two plain VRRP routers with --election vrrp")
 	}
 	c.Witness = t.Witness
+	names := config.ImportedNames{}
 	for _, p := range all {
+		if problem, _ := values.CheckNodeName(p.Node); problem == "" {
+			names[p.Address.Addr()] = p.Node
+		}
 		c.Peers = append(c.Peers, p.Address)
 		if p.Node == c.Node {
 			c.Address = p.Address
@@ -39,6 +44,7 @@ func (t *translation) setPeers(c *config.Config) {
 				strings.TrimPrefix(p.Node+"="+p.Address.Addr().String(), "="))
 		}
 	}
+	return names
 }
 
 // explicitPeers returns Options.Peers with node names filled in. An unnamed address goes to the

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/quorate/quorate/election/peerlink"
 	"github.com/quorate/quorate/internal/config"
 )
 
@@ -14,7 +15,29 @@ import (
 type Files struct {
 	Config *config.Config
 	Key    []byte // the contents of the key file
+	// Imported holds the node names of a configuration that `quorate import` wrote; nil for any other.
+	Imported config.ImportedNames
 }
+
+// LoadConfig reads the configuration at path. The result has no Key.
+func LoadConfig(path string) (Files, error) {
+	text, err := config.ReadFile(nil, "configuration", path, config.MaxFile)
+	if err != nil {
+		return Files{}, err
+	}
+	return parseConfig(path, text)
+}
+
+func parseConfig(name string, text []byte) (Files, error) {
+	cfg, err := config.Parse(name, text)
+	if err != nil {
+		return Files{}, err
+	}
+	return Files{Config: cfg, Imported: config.ParseImportedNames(text)}, nil
+}
+
+// renderConfig is the inverse of parseConfig.
+func (f Files) renderConfig() string { return f.Imported.Comment() + string(config.Render(*f.Config)) }
 
 const configHeader = `# Written by quorate init. Every key, explained: quorate check --example
 # What this file does here: quorate check %s
@@ -27,11 +50,44 @@ func CheckUninitialized(file, dataDir string) error {
 		return fmt.Errorf("%s already exists: this host is already set up. To add nodes, run `quorate init "+
 			"--invite`; to start over, run `quorate init --undo`", file)
 	}
-	if entries, err := os.ReadDir(dataDir); err == nil && len(entries) > 0 {
+	if found, _ := hasData(dataDir); found { // an unreadable directory is reported when the daemon starts
 		return fmt.Errorf("%s contains the data of an earlier node: restore its configuration file to %s, or delete "+
 			"the directory if the node was removed or its cluster no longer exists", dataDir, file)
 	}
 	return nil
+}
+
+// hasData reports whether the data directory exists and is not empty. systemd and container engines
+// create the empty directory in advance.
+func hasData(dataDir string) (bool, error) {
+	entries, err := os.ReadDir(dataDir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	}
+	return len(entries) > 0, err
+}
+
+// EnsureKey creates the cluster key if the host has neither a key nor data, and reports whether it did.
+// A node with data belongs to a cluster that already has a key, and a new one would cut the node off.
+func EnsureKey(cfg *config.Config) (created bool, err error) {
+	if _, err := os.Lstat(cfg.KeyFile); !errors.Is(err, fs.ErrNotExist) {
+		return false, nil // the join server reports a key that it cannot use
+	}
+	found, err := hasData(cfg.DataDir)
+	if err != nil {
+		return false, fmt.Errorf("the cluster key %s does not exist, and the data directory cannot be read: %w",
+			cfg.KeyFile, err)
+	}
+	if found {
+		return false, fmt.Errorf("the cluster key %s does not exist, although %s has the data of a cluster: copy the "+
+			"key from another node, or delete the directory if that cluster no longer exists", cfg.KeyFile, cfg.DataDir)
+	}
+	dir := filepath.Dir(cfg.KeyFile)
+	if err := os.MkdirAll(dir, 0o750); err != nil {
+		return false, wrapWriteError(dir, err)
+	}
+	err = createExclusive(cfg.KeyFile, peerlink.GenerateKey(), 0o600)
+	return err == nil, err
 }
 
 // Write writes the configuration to path and the key to the configured key file. It never
@@ -45,7 +101,7 @@ func (f Files) Write(path string) error {
 	if err := createExclusive(f.Config.KeyFile, f.Key, 0o600); err != nil {
 		return err
 	}
-	text := append(fmt.Appendf(nil, configHeader, path), config.Render(*f.Config)...)
+	text := append(fmt.Appendf(nil, configHeader, path), f.renderConfig()...)
 	if err := createExclusive(path, text, 0o640); err != nil {
 		return errors.Join(err, os.Remove(f.Config.KeyFile))
 	}

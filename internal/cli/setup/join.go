@@ -15,7 +15,6 @@ import (
 
 	"github.com/quorate/quorate/election/peerlink"
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/preflight"
 	"github.com/quorate/quorate/internal/token"
 )
@@ -70,14 +69,15 @@ func parseJoinResponse(resp joinResponse) (Files, error) {
 	const versionHint = "the other node runs a different version of quorate; install the same version here"
 	// The server has already verified that the node address in the configuration belongs to this
 	// host.
-	cfg, err := config.Parse("the configuration from the other node", []byte(resp.Config))
+	files, err := parseConfig("the configuration from the other node", []byte(resp.Config))
 	if err != nil {
 		return Files{}, fmt.Errorf("%s: %w", versionHint, err)
 	}
 	if _, err := peerlink.ParseKeys([]byte(resp.Key)); err != nil {
 		return Files{}, fmt.Errorf("%s: invalid cluster key: %w", versionHint, err)
 	}
-	return Files{Config: cfg, Key: []byte(resp.Key)}, nil
+	files.Key = []byte(resp.Key)
+	return files, nil
 }
 
 // explainDialError turns a failure to connect to the join server into an error that gives the

@@ -182,27 +182,15 @@ func isAuthFailure(err error) bool {
 // updates them there and not in this node's file. The configuration and the key are reread for each
 // request, because they may have changed since the token was issued.
 func (s *JoinServer) admit(ctx context.Context, req JoinRequest) (addr netip.AddrPort, none joinResponse, err error) {
-	cfg, err := config.Load(s.ConfigFile)
+	files, err := LoadConfig(s.ConfigFile)
 	if err != nil {
 		return addr, none, err
 	}
-	for _, p := range OtherPeers(cfg) {
-		if slices.Contains(req.Addresses, p.Addr()) {
-			addr = p
-		}
-	}
-	if !addr.IsValid() {
-		return addr, none, fmt.Errorf("none of this host's addresses (%s) is listed in peers of cluster %s (%s): "+
-			"correct peers: in %s on node %s, and run `quorate init --invite` there",
-			humanize.Join(humanize.Strings(req.Addresses)), cfg.Cluster,
-			humanize.Join(humanize.Strings(OtherPeers(cfg))), s.ConfigFile, cfg.Node)
-	}
-	s.mu.Lock()
-	holder, taken := s.addrsByName[req.Node]
-	s.mu.Unlock()
-	if taken && holder != addr {
-		return addr, none, fmt.Errorf("the name %s is taken by the node at %s: "+
-			"run the same command with --node and another name", req.Node, holder)
+	cfg := files.Config
+	cluster := s.QueryCluster(ctx, cfg)
+	addr, err = s.matchPeer(files, cluster, req)
+	if err != nil {
+		return addr, none, err
 	}
 	if _, err := peerlink.LoadKeys(cfg.KeyFile); err != nil {
 		return addr, none, err
@@ -211,7 +199,7 @@ func (s *JoinServer) admit(ctx context.Context, req JoinRequest) (addr netip.Add
 	if err != nil {
 		return addr, none, fmt.Errorf("read the cluster key: %w", err)
 	}
-	if doc := s.QueryCluster(ctx, cfg).Document; doc != nil {
+	if doc := cluster.Document; doc != nil {
 		cfg.Document = *doc
 		// SpeaksFor lists groups by name. Drop those that were deleted from the cluster since the
 		// configuration file was written.
@@ -220,7 +208,36 @@ func (s *JoinServer) admit(ctx context.Context, req JoinRequest) (addr netip.Add
 			return !exists
 		})
 	}
-	return addr, joinResponse{Config: string(config.Render(configForJoiner(*cfg, req, addr))), Key: string(key)}, nil
+	files.Config = new(configForJoiner(*cfg, req, addr))
+	return addr, joinResponse{Config: files.renderConfig(), Key: string(key)}, nil
+}
+
+// matchPeer returns the peer address of the joining host, or an error if the host is no peer or must not
+// use the name that it asks for.
+func (s *JoinServer) matchPeer(files Files, cluster ClusterInfo, req JoinRequest) (addr netip.AddrPort, err error) {
+	cfg := files.Config
+	for _, p := range OtherPeers(cfg) {
+		if slices.Contains(req.Addresses, p.Addr()) {
+			addr = p
+		}
+	}
+	if !addr.IsValid() {
+		return addr, fmt.Errorf("none of this host's addresses (%s) is listed in peers of cluster %s (%s): "+
+			"correct peers: in %s on node %s, and run `quorate init --invite` there",
+			humanize.Join(humanize.Strings(req.Addresses)), cfg.Cluster,
+			humanize.Join(humanize.Strings(OtherPeers(cfg))), s.ConfigFile, cfg.Node)
+	}
+	if err := files.checkIdentity(req, addr.Addr(), cluster, s.ConfigFile); err != nil {
+		return addr, err
+	}
+	s.mu.Lock()
+	holder, taken := s.addrsByName[req.Node]
+	s.mu.Unlock()
+	if taken && holder != addr {
+		return addr, fmt.Errorf("the name %s is taken by the node at %s: "+
+			"run the same command with --node and another name", req.Node, holder)
+	}
+	return addr, nil
 }
 
 // configForJoiner adapts this node's configuration for the node that joins at addr.

@@ -304,6 +304,12 @@ func startJoinServer(t *testing.T, valid time.Duration, info ClusterInfo) (tok t
 	if err != nil {
 		t.Fatal(err)
 	}
+	return serveConfig(t, path, valid, info)
+}
+
+// serveConfig is like startJoinServer, for the configuration at path.
+func serveConfig(t *testing.T, path string, valid time.Duration, info ClusterInfo) (tok token.Join, served chan error) {
+	t.Helper()
 	l := must.Get(net.Listen("tcp", fmt.Sprint("127.0.0.1:", ports.Reserve(t))))(t)
 	tok = token.NewJoin(l.Addr().(*net.TCPAddr).AddrPort(), time.Now().Add(valid))
 	served = make(chan error, 1)
