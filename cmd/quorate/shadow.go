@@ -109,7 +109,7 @@ func shadowNextStep(election config.Election) string {
 	if election == config.ElectVRRP {
 		return prefix + "follow docs/migrate.md#vrrp-only-mode\n"
 	}
-	return prefix + "continue with step 3 of docs/migrate.md\n"
+	return prefix + "continue with step 3 of docs/migrate-gradual.md\n"
 }
 
 // renderShadowReport renders the summary of `quorate shadow`, which shows what quorate would have

@@ -37,7 +37,7 @@ var groupCatalog = map[finding.ID]catalogEntry{
 			"or a hook waits for a systemd unit that waits for the daemon.",
 		impact: "the command may fail, hang, or keep a VIP on a node whose service is down",
 		advice: "change the command or the systemd unit; `quorate check` on that node says how",
-		topic:  "migrate.md#how-scripts-run",
+		topic:  "keepalived.md#how-scripts-run",
 	},
 	finding.Standby: {
 		cause: "Every node other than the owner is drained, stopping, unreachable, ineligible or a witness, or " +

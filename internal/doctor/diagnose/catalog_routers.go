@@ -17,8 +17,8 @@ var vrrpCatalog = map[finding.ID]catalogEntry{
 		harmless: "during a migration, keepalived or another VRRP router outside the cluster holds the VIP, and " +
 			"quorate leaves it in place",
 		impact: "this is expected during a migration: the VIP is up, and quorate leaves it in place",
-		advice: "no action is needed; docs/migrate.md describes the next step",
-		topic:  "migrate.md#3-run-quorate-as-the-backup",
+		advice: "no action is needed; docs/migrate-gradual.md describes the next step",
+		topic:  "migrate-gradual.md#3-run-quorate-as-the-backup",
 	},
 	finding.Multicast: {
 		cause: "The switch does not deliver the VRRP multicast groups, " +

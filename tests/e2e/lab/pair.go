@@ -42,7 +42,7 @@ type Import struct {
 	Report string
 }
 
-// Import does step 1 of docs/migrate.md, given the text of each node's keepalived.conf. It starts
+// Import imports without a join token, given the text of each node's keepalived.conf. It starts
 // the witness, runs `quorate import` on both nodes, and writes their configuration files.
 func (p *Pair) Import(ctx context.Context, confs [2]string) (imports [2]Import, err error) {
 	if err := p.Witness.Start(); err != nil {

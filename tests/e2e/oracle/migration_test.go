@@ -17,7 +17,7 @@ const takeoverTime = 4500 * time.Millisecond
 
 var peersLine = regexp.MustCompile(`(?m)^peers: .*`)
 
-// TestMixedSteps follows the steps of docs/migrate.md in which n1 runs keepalived and n2 runs quorate.
+// TestMixedSteps follows the steps of docs/migrate-gradual.md in which n1 runs keepalived and n2 runs quorate.
 // After each, one server must hold all VIPs and serve the client.
 func TestMixedSteps(t *testing.T) {
 	forEachPair(t, func(t *testing.T, p pair) {

@@ -103,8 +103,7 @@ func run(t *testing.T, h *lab.Host, args ...string) (stdout string) {
 // wraps them.
 var offeredRoutes = regexp.MustCompile(`routes: \[.*?\]`)
 
-// importConfs does step 1 of docs/migrate.md: it starts a shared witness, and imports the files on both
-// servers.
+// importConfs starts a shared witness, and imports the files on both servers.
 func (s *site) importConfs() {
 	s.t.Helper()
 	imports := must.Get(s.pair.Import(s.t.Context(), [2]string{s.servers[0].conf, s.servers[1].conf}))(s.t)

@@ -76,8 +76,11 @@ type guideStep struct{ commands, rollback []step }
 var guideOwners = map[int][2]string{1: {"n1", "n2"}, 2: {"n1", "n2"}, 3: {"n1", "n1"}, 4: {"n2", "n2"}, 5: {"n1", "n2"}}
 
 const (
-	shadowStep     = 2
-	cutOverSection = "Short cut-over"
+	shadowStep = 2
+	// The sections of migrate.md that lead from installed packages to a running cluster.
+	importSection  = "1. Import the configuration"
+	joinSection    = "3. Set up the second host"
+	cutOverSection = "4. Cut over"
 	// guideEdits stands for the operator's edits after the import.
 	guideEdits = `sed -i 's/^  web:$/&\n    reset_connections: false/' ` + configFile
 	// guideInterval is the advert interval in guideKeepalivedConf. It limits both how long
@@ -88,10 +91,10 @@ const (
 	guideProbePeriod = 50 * time.Millisecond
 )
 
-// guideSteps returns the steps of the guide by number.
+// guideSteps returns the steps of the gradual migration by number. The commands of step 1 are in migrate.md.
 func guideSteps(t *testing.T) map[int]guideStep {
 	t.Helper()
-	page := string(must.Get(os.ReadFile("../../../docs/migrate.md"))(t))
+	page := string(must.Get(os.ReadFile("../../../docs/migrate-gradual.md"))(t))
 	steps := map[int]guideStep{}
 	for section := range strings.SplitSeq(page, "\n## ") {
 		heading, _, _ := strings.Cut(section, ".")
@@ -101,14 +104,14 @@ func guideSteps(t *testing.T) map[int]guideStep {
 		}
 		forward, back, _ := strings.Cut(section, "**Rollback:**")
 		s := guideStep{commands: must.Get(parseSteps(forward))(t), rollback: must.Get(parseSteps(back))(t)}
-		if len(s.commands) == 0 || (len(s.rollback) > 0) != (number > shadowStep) {
-			t.Fatalf("step %d of migrate.md has %d commands and %d for its rollback, want commands in every step "+
-				"and for every rollback after step %d", number, len(s.commands), len(s.rollback), shadowStep)
+		if (len(s.commands) > 0) != (number > 1) || (len(s.rollback) > 0) != (number > shadowStep) {
+			t.Fatalf("step %d of migrate-gradual.md has %d commands and %d for its rollback, want commands in every step "+
+				"after 1, and for every rollback after step %d", number, len(s.commands), len(s.rollback), shadowStep)
 		}
 		steps[number] = s
 	}
 	if len(steps) != len(guideOwners) {
-		t.Fatalf("migrate.md has %d steps, want %d", len(steps), len(guideOwners))
+		t.Fatalf("migrate-gradual.md has %d steps, want %d", len(steps), len(guideOwners))
 	}
 	return steps
 }
@@ -124,8 +127,8 @@ type migration struct {
 	edited  map[string]string           // the files of n1 and n2 after guideEdits
 }
 
-// runMigration starts keepalived on two hosts, does step 1 and the operator's edits, and then calls
-// run.
+// runMigration starts keepalived on two hosts, does step 1 with the operator's edits on n1, and then
+// calls run.
 func runMigration(t *testing.T, run func(*migration)) {
 	t.Helper()
 	startPackageTest(t)
@@ -142,17 +145,27 @@ func runMigration(t *testing.T, run func(*migration)) {
 		s.run(t, "n2", "systemctl enable --now keepalived")
 		m.awaitOwners(1)
 		m.checked = lab.Now()
-		m.do(1)
+		s.follow(t, "migrate.md", importSection)
+		s.hosts["n1"].mustRun(t, guideEdits)
+		s.follow(t, "migrate.md", joinSection)
+		m.checkReached(1, "step 1")
 		for _, name := range []string{"n1", "n2"} {
-			s.hosts[name].mustRun(t, guideEdits)
-			s.hosts[name].mustRun(t, "quorate check "+configFile)
+			s.hosts[name].mustRun(t, "! systemctl is-active quorate && ! systemctl is-enabled quorate")
 			m.edited[name] = s.hosts[name].mustRun(t, "cat "+configFile)
 		}
 		run(m)
 	})
 }
 
-// TestMigrationGuide runs the commands of docs/migrate.md verbatim, with a real keepalived on both
+// TestCutOverLength checks that the cut-over stays short.
+func TestCutOverLength(t *testing.T) {
+	untilRunning, _, _ := strings.Cut(string(must.Get(os.ReadFile(docsDir+"/migrate.md"))(t)), "\n## After the migration")
+	if n := len(must.Get(parseSteps(untilRunning))(t)); n == 0 || n > 10 {
+		t.Errorf("migrate.md has %d commands until the cluster runs, want 1 to 10", n)
+	}
+}
+
+// TestMigrationGuide runs the commands of docs/migrate-gradual.md verbatim, with a real keepalived on both
 // hosts. It rolls back each step, and then repeats it.
 func TestMigrationGuide(t *testing.T) {
 	runMigration(t, func(m *migration) {
@@ -178,11 +191,12 @@ func TestMigrationInReverse(t *testing.T) {
 	})
 }
 
-// TestShortCutOver does the short cut-over, undoes it, and repeats it. It then rolls back step by step under
+// TestShortCutOver does the cut-over, undoes it, and repeats it. It then rolls back step by step under
 // adverse conditions. Each daemon has crashed and left its fence, and n1 is still a member when keepalived
 // takes over.
 func TestShortCutOver(t *testing.T) {
 	runMigration(t, func(m *migration) {
+		m.joinWithMistakes()
 		m.followWithOutage(cutOverSection)
 		m.checkMigrated()
 		m.followWithOutage("Undo the cut-over")
@@ -204,6 +218,21 @@ func TestShortCutOver(t *testing.T) {
 		m.rollBack(3)
 		m.checkFiles()
 	})
+}
+
+// joinWithMistakes sets up n2 again, first under a wrong name, and then without --no-start. A daemon beside
+// keepalived would block keepalived's VIPs.
+func (m *migration) joinWithMistakes() {
+	m.t.Helper()
+	n2 := m.site.hosts["n2"]
+	n2.mustRun(m.t, "rm "+configFile+" /etc/quorate/cluster.key")
+	m.site.run(m.t, "n1", "quorate init --invite")
+	out, err := n2.run(m.site.expand("quorate init --join JOIN_TOKEN --node lb2 --no-start"))
+	if err == nil || !strings.Contains(out, "--node n2") {
+		m.t.Fatalf("join as lb2: error %v, want a refusal that names --node n2:\n%s", err, out)
+	}
+	m.site.run(m.t, "n2", "quorate init --join JOIN_TOKEN --node n2")
+	n2.mustRun(m.t, "! systemctl is-active quorate && ! systemctl is-enabled quorate")
 }
 
 // followWithOutage follows a section that switches both hosts. The VIPs must return to their usual owners.
@@ -363,7 +392,7 @@ func runShadowStep(t *testing.T, hosts map[string]*host, commands []step) {
 	for i, cmd := range cmds {
 		err := cmd.Wait()
 		if text := out[i].String(); err != nil || !strings.Contains(text, "GROUP") ||
-			!strings.Contains(text, "step 3 of docs/migrate.md") {
+			!strings.Contains(text, "step 3 of docs/migrate-gradual.md") {
 			t.Errorf("%v: error %v, want success with a table of groups and a pointer to the next step:\n%s",
 				commands[i], err, text)
 		}

@@ -7,16 +7,11 @@ import (
 	"github.com/quorate/quorate/tests/testutil/manual"
 )
 
-// writeKeepalivedConfs installs the keepalived.conf of n1 and n2, and gives both hosts the copies that
-// the migration guide asks for.
+// writeKeepalivedConfs installs the keepalived.conf of n1 and n2.
 func (s *site) writeKeepalivedConfs(t *testing.T, conf func(n int) string) {
 	t.Helper()
 	for i, name := range notN3 {
-		text := conf(i + 1)
-		s.hosts[name].writeFile(t, "/etc/keepalived/keepalived.conf", text)
-		for _, holder := range notN3 {
-			s.hosts[holder].writeFile(t, "/root/"+name+"/keepalived.conf", text)
-		}
+		s.hosts[name].writeFile(t, "/etc/keepalived/keepalived.conf", conf(i+1))
 	}
 }
 
@@ -64,11 +59,12 @@ func (s *site) preparePair(t *testing.T, notifyScript string) {
 	s.writeKeepalivedConfs(t, pairKeepalivedConf)
 }
 
-// migratePair follows the short cut-over of the migration guide, which makes n3 the shared witness.
+// migratePair follows the migration guide, which makes n3 the shared witness.
 func (s *site) migratePair(t *testing.T) {
 	t.Helper()
-	s.follow(t, "migrate.md", "1. Import the configuration")
-	s.follow(t, "migrate.md", cutOverSection)
+	for _, section := range []string{importSection, joinSection, cutOverSection} {
+		s.follow(t, "migrate.md", section)
+	}
 	s.waitForPair(t)
 }
 
