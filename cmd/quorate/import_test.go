@@ -28,8 +28,10 @@ func importDir(t *testing.T) string {
 
 func TestImport(t *testing.T) {
 	dir := importDir(t)
-	n1 := filepath.Join(dir, "n1", "keepalived.conf")
-	n2 := filepath.Join(dir, "n2", "keepalived.conf")
+	// The line breaks in the report depend on the length of the file names, so those are relative.
+	must.Do(t, os.Symlink(must.Get(filepath.Abs("testdata"))(t), filepath.Join(dir, "testdata")))
+	t.Chdir(dir)
+	const n1, n2 = "n1/keepalived.conf", "n2/keepalived.conf"
 	peers := "--peers=10.0.0.1,n2=10.0.0.2:7000,10.0.0.3"
 	for name, args := range map[string][]string{
 		"import":      {n1, n2, peers, "--cluster", "edge"},

@@ -73,7 +73,8 @@ func (t *translation) reportPriorityArgument(doc fsm.Document) {
 		}
 		for _, f := range g.notifiers {
 			if c, ok := findCommand(f.commands, ""); ok && f.kind == "INSTANCE" {
-				t.addFinding(c.stmt.pos, Changed, "notify", "the last argument is a constant, not the node's current priority")
+				t.addFinding(c.stmt.pos, Changed, "notify",
+					"the last argument is a constant, not the node's current priority")
 			}
 		}
 	}

@@ -134,7 +134,8 @@ const (
 )
 
 // unbreakable matches the next word, or more if a reader would copy that text or search for it.
-var unbreakable = regexp.MustCompile("(?:`[^`]*`|routes: \\[[^]]*]|" + phraseCanBeMaster + "|" + phraseBothMaster + `|\S)+`)
+var unbreakable = regexp.MustCompile(
+	"(?:`[^`]*`|routes: \\[[^]]*]|" + phraseCanBeMaster + "|" + phraseBothMaster + `|\S)+`)
 
 // wrap returns head and text as lines of reportWidth, of which all but the first are indented.
 func wrap(head, text string) string {

@@ -100,7 +100,10 @@ func TestIncompatibleAdverts(t *testing.T) {
 		{pair{with(auth("PASS", "1234567é"))}, pair{with(auth("PASS", "123456789"))}},
 		{pair{with(auth("PASS", "a")), with()}, pair{with(auth("PASS", "a"), "strict_mode"), with()}},
 		{pair{with("auth_hmac { }")}, pair{with(receiveOnly)}},
-		{pair{globals("vrrp_strict") + with(receiveOnly)}, pair{globals("vrrp_strict") + with(receiveOnly, "strict_mode off")}},
+		{
+			pair{globals("vrrp_strict") + with(receiveOnly)},
+			pair{globals("vrrp_strict") + with(receiveOnly, "strict_mode off")},
+		},
 		{pair{with("mcast_dst_ip 224.0.0.19")}, pair{with("mcast_dst_ip 224.0.0.18")}},
 		{pair{globals("vrrp_mcast_group4 224.0.0.19") + with()}, pair{globals("vrrp_mcast_group6 ff02::13") + with()}},
 		{pair{vips("fe80::1/64", "version 2")}, pair{vips("fe80::1/64")}},
@@ -121,7 +124,8 @@ func TestIncompatibleAdverts(t *testing.T) {
 		{pair{with() + strings.Replace(vips("10.0.0.201/24", unicast), " V ", " W ", 1)}, pair{with()}},
 	} {
 		for want, files := range map[bool]pair{true: tt.bad, false: tt.good} {
-			if _, report := importTexts(t, config.ElectRaft, files...); strings.Contains(report, phraseCanBeMaster) != want {
+			_, report := importTexts(t, config.ElectRaft, files...)
+			if strings.Contains(report, phraseCanBeMaster) != want {
 				t.Errorf("import of %q: want the gradual migration ruled out = %t, got:\n%s", files, want, report)
 			}
 		}
@@ -143,8 +147,17 @@ func TestCurlyQuotes(t *testing.T) {
 func TestDifferentFIFOs(t *testing.T) {
 	with := func(name string) string { return "global_defs { notify_fifo " + name + " }\n" + oneInstance }
 	for other, want := range map[string]bool{with("/run/b"): true, with("/run/a"): false, oneInstance: false} {
-		if _, report := importTexts(t, config.ElectRaft, with("/run/a"), other); strings.Contains(report, "--node") != want {
+		_, report := importTexts(t, config.ElectRaft, with("/run/a"), other)
+		if strings.Contains(report, "--node") != want {
 			t.Errorf("with %q on n2: want a decision to import on each host = %t, got:\n%s", other, want, report)
+		}
+	}
+}
+
+func TestWrapKeepsTextToCopy(t *testing.T) {
+	for _, text := range []string{"routes: [{to: 10.0.0.0/16, interface: eth0}]", "`lvs_sync_daemon eth0 id 51`,"} {
+		if got := wrap(strings.Repeat("x", reportWidth-20), "add "+text+" there"); !strings.Contains(got, text) {
+			t.Errorf("wrap() = %q, want %q on one line", got, text)
 		}
 	}
 }
@@ -155,7 +168,8 @@ func TestReportLayout(t *testing.T) {
 		r.addFinding(filePos{File: "a", Line: 1}, Trap, "s", strings.Repeat("x ", pad/2)+strings.Repeat("y", pad%2+1)+
 			" "+phraseCanBeMaster)
 	}
-	for _, pos := range []filePos{{File: "a", Line: 3}, {File: "a", Line: 5}, {File: "a", Line: 7}, {File: "b", Line: 3}} {
+	positions := []filePos{{File: "a", Line: 3}, {File: "a", Line: 5}, {File: "a", Line: 7}, {File: "b", Line: 3}}
+	for _, pos := range positions {
 		r.addFinding(pos, Lost, pos.String(), "repeats")
 	}
 	var b strings.Builder
