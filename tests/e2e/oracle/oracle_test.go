@@ -5,7 +5,6 @@ import (
 	"os"
 	"os/exec"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 
@@ -105,9 +104,6 @@ func firstDifference(t *testing.T, p pair) (step, diff string) {
 	forbidTwoOwners(imported)
 	original.startBoth((*server).startKeepalived)
 	imported.startImported()
-	if strings.Contains(p.conf, "nopreempt") {
-		imported.makeFirstOwner()
-	}
 	last, diff := compare(original, imported, onlyLastScript)
 	if diff != "" {
 		return "both start", diff

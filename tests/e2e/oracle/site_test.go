@@ -8,7 +8,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -123,16 +122,6 @@ func (s *site) startImported() {
 	s.importConfs()
 	s.startBoth((*server).startQuorate)
 	s.servers[0].quorate("status", "--wait", "2m")
-}
-
-// makeFirstOwner gives the group web to n1. A head start does not ensure that: the cluster forms when both
-// daemons run, and passes over a node that has not yet had a reply on the LAN while its peer has.
-func (s *site) makeFirstOwner() {
-	s.t.Helper()
-	n1 := s.servers[0]
-	if !slices.Contains(s.observe().Holding[lab.VIP4.Addr().String()], n1.Name) {
-		n1.quorate("move", "web", n1.Name)
-	}
 }
 
 // startBoth starts the daemons. n1 gets a head start, so that it is keepalived's first master with

@@ -28,10 +28,17 @@ type proof struct {
 	// uninformed is true after a start, until the first hellos arrive or are overdue. On a LAN that is not
 	// one of two networks, it ends with the first report of another host, because no majority can be lost there.
 	uninformed bool
+	// awaitsFirstHello is true after a start while another node has confirmed the LAN and this node has
+	// not, for up to firstHelloWait.
+	awaitsFirstHello bool
 }
 
+// firstHelloWait is how much later than its peer a node can confirm a working LAN: with the peer's next
+// hello, plus a margin for delays.
+const firstHelloWait = 3 * hello.Interval / 2
+
 // updateProof updates the proof of a port in the given state, and reports whether that may have changed
-// the result of isUnproven.
+// the result of isUnproven or mayBeFirstOwner.
 func (m *Monitor) updateProof(p *port, state hello.State) (changed bool) {
 	f := &p.proof
 	reached := core.IsLANReached(state)
@@ -54,11 +61,21 @@ func (m *Monitor) updateProof(p *port, state hello.State) (changed bool) {
 	missing := !reached && m.shared.AnyOtherNode(hasReported)
 	recent := reached && m.shared.Since(f.reachedSince) < hello.LostAfter && m.shared.AnyOtherNode(hasReported)
 	recent = recent && (f.interrupted || m.shared.AnyOtherNode(ownerLacksLAN))
-	changed = missing != f.missing || uninformed != f.uninformed || recent != f.recent
+	awaits := isStarting && p.peersSince != 0 && m.shared.Since(p.peersSince) < firstHelloWait
+	changed = missing != f.missing || uninformed != f.uninformed || recent != f.recent || awaits != f.awaitsFirstHello
+	f.awaitsFirstHello = awaits
 	f.missing = missing
 	f.uninformed = uninformed
 	f.recent = recent
 	return changed
+}
+
+// mayBeFirstOwner reports whether a port is good enough for a group that has never had an owner, although
+// only other nodes have confirmed the LAN so far. Otherwise the order of the first hellos would override the
+// priorities, and permanently so for a group without preempt.
+func (m *Monitor) mayBeFirstOwner(group string, p *port) bool {
+	_, wasAssigned := m.shared.State.Assignments[group]
+	return p.proof.awaitsFirstHello && !wasAssigned
 }
 
 // hasHiddenPeer reports whether a node that has reported the port's LAN now reaches only other nodes.
