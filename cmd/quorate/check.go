@@ -108,6 +108,15 @@ func fetchDisks(ctx context.Context, r preflight.Result) timing.Disks {
 // style, unless they are part of the JSON output, and everything else goes to stdout. It returns an
 // error unless the report is OK.
 func printCheckReport(cmd *cobra.Command, result preflight.Result, disks timing.Disks) error {
+	return printCheck(cmd, result, disks, true)
+}
+
+// printCheckFindings is like printCheckReport, but does not describe what the file does.
+func printCheckFindings(cmd *cobra.Command, result preflight.Result) error {
+	return printCheck(cmd, result, timing.Disks{}, false)
+}
+
+func printCheck(cmd *cobra.Command, result preflight.Result, disks timing.Disks, withPlan bool) error {
 	r := checkreport.New(result, disks)
 	err := printResult(cmd, r, func(p *termui.Page) {
 		for _, n := range r.Notes {
@@ -117,9 +126,10 @@ func printCheckReport(cmd *cobra.Command, result preflight.Result, disks timing.
 		switch {
 		case r.OK:
 			p.Printf("ok: %s\n", r.File)
-			p.WriteString(r.Plan.Text())
 		case r.Valid:
 			p.Printf("valid: %s\n", r.File)
+		}
+		if withPlan && (r.OK || r.Valid) {
 			p.WriteString(r.Plan.Text())
 		}
 	})

@@ -272,25 +272,47 @@ func (o *initOptions) checkAndStartDaemon(cmd *cobra.Command, files setup.Files)
 	out := cmd.OutOrStdout()
 	fmt.Fprintf(out, "wrote %s and %s\n", o.file, files.Config.KeyFile)
 	fmt.Fprint(out, o.LeaseNote(files.Config))
-	r, err := preflight.Check(cmd.Context(), nil, o.file)
-	if err != nil {
-		return err
+	next := initsys.Daemon.Enable()
+	mustWait := files.Imported != nil && sharesVIPsWithKeepalived(files.Config)
+	if mustWait {
+		next = "continue with " + cutOverGuide
 	}
-	if err := printCheckReport(cmd, r, timing.Disks{}); err != nil && !r.Starts {
-		return fmt.Errorf("%w; correct the file, then %s", err, initsys.Daemon.Enable())
+	if err := o.checkFiles(cmd, files, next); err != nil {
+		return err
 	}
 	if o.noStart {
 		return nil
 	}
-	if files.Imported != nil && sharesVIPsWithKeepalived(files.Config) {
+	if mustWait {
 		return writeOutput(out, "the daemon was not started, because keepalived is running with the same VIPs; "+
-			"continue with docs/migrate.md#4-cut-over\n")
+			"continue with "+cutOverGuide+"\n")
 	}
 	how, err := setup.StartDaemon(cmd.Context(), o.file, files.Config)
 	if err != nil {
 		return err
 	}
 	return writeOutput(out, "the daemon is running "+how+"\n")
+}
+
+// cutOverGuide is where the migration from keepalived continues after a join.
+const cutOverGuide = "docs/migrate.md#4-cut-over"
+
+// checkFiles runs the preflight check and prints its report. It fails only if the daemon could not start;
+// next then says what to do after the correction.
+func (o *initOptions) checkFiles(cmd *cobra.Command, files setup.Files, next string) error {
+	r, err := preflight.Check(cmd.Context(), nil, o.file)
+	if err != nil {
+		return err
+	}
+	if files.Imported != nil { // the user knows what the groups do
+		err = printCheckFindings(cmd, r)
+	} else {
+		err = printCheckReport(cmd, r, timing.Disks{})
+	}
+	if err != nil && !r.Starts {
+		return fmt.Errorf("%w; correct the file, then %s", err, next)
+	}
+	return nil
 }
 
 // sharesVIPsWithKeepalived reports whether keepalived runs on this host with one of the VIPs. The daemon

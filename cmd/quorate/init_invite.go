@@ -11,10 +11,8 @@ import (
 
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/cli/setup"
-	"github.com/quorate/quorate/internal/cli/timing"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/nodestatus"
-	"github.com/quorate/quorate/internal/preflight"
 	"github.com/quorate/quorate/internal/token"
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
@@ -36,8 +34,8 @@ func (o *initOptions) issueJoinToken(cmd *cobra.Command, files setup.Files) erro
 	if created {
 		fmt.Fprintf(cmd.OutOrStdout(), "wrote %s\n", cfg.KeyFile)
 	}
-	if isBeforeCutOver(files, cluster) {
-		if err := o.checkBeforeCutOver(cmd); err != nil {
+	if isBeforeCutOver(files, cluster) { // until the other hosts join, a correction is needed only here
+		if err := o.checkFiles(cmd, files, "run `quorate init --invite` again"); err != nil {
 			return err
 		}
 	}
@@ -51,19 +49,6 @@ func (o *initOptions) issueJoinToken(cmd *cobra.Command, files setup.Files) erro
 // isBeforeCutOver reports whether the file was imported from keepalived and its cluster does not run yet.
 func isBeforeCutOver(files setup.Files, cluster setup.ClusterInfo) bool {
 	return files.Imported != nil && cluster.Document == nil
-}
-
-// checkBeforeCutOver checks the file on this host, as the joining hosts will on theirs. Until they have
-// joined, a correction is needed only once.
-func (o *initOptions) checkBeforeCutOver(cmd *cobra.Command) error {
-	r, err := preflight.Check(cmd.Context(), nil, o.file)
-	if err != nil {
-		return err
-	}
-	if err := printCheckReport(cmd, r, timing.Disks{}); err != nil && !r.Starts {
-		return fmt.Errorf("%w; correct the file, then run `quorate init --invite` again", err)
-	}
-	return nil
 }
 
 // joinInstructions tells the user what to run on each host that has yet to join.
