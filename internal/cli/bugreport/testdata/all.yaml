@@ -16,6 +16,7 @@ vips:
       active: [/usr/local/bin/cloud-ip, attach]
       backup: [/usr/local/bin/cloud-ip, detach]
       fault: [/usr/local/bin/alarm]
+      stop: [/usr/local/bin/goodbye]
     vrrp:
       id: 51
       version: 2
@@ -29,3 +30,4 @@ hooks:
   active: [/usr/local/bin/cloud-ip, attach]
   backup: [/usr/local/bin/cloud-ip, detach]
   fault: [/usr/local/bin/alarm]
+  stop: [/usr/local/bin/goodbye]
