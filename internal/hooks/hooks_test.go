@@ -37,7 +37,7 @@ func (r *recorder) echo(word string) []string {
 
 func (r *recorder) lines() []string {
 	b, err := os.ReadFile(filepath.Join(r.dir, "out"))
-	if err != nil {
+	if err != nil || len(b) == 0 { // the shell creates the file before it writes the first line
 		return nil
 	}
 	return strings.Split(strings.TrimSuffix(string(b), "\n"), "\n")
