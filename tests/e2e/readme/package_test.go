@@ -116,7 +116,8 @@ func TestPackageLifecycle(t *testing.T) {
 	s.run(t, "n2", "systemctl daemon-reload")
 	s.run(t, "n3", "systemctl start quorate-witness")
 	s.hosts["n3"].await(t, "quorate witness --token") // the released witness does not report readiness
-	s.importPair(t, "logger $3")
+	s.preparePair(t, "logger $3")
+	s.migratePairWithoutToken(t)
 	client := s.startClient(t)
 	released := map[string]string{}
 	for _, name := range notN3 {

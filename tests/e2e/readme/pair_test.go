@@ -68,6 +68,20 @@ func (s *site) migratePair(t *testing.T) {
 	s.waitForPair(t)
 }
 
+// migratePairWithoutToken is like migratePair, but copies the key and imports on each host, as every
+// release can.
+func (s *site) migratePairWithoutToken(t *testing.T) {
+	t.Helper()
+	s.follow(t, "migrate.md", importSection)
+	s.run(t, "n1", "quorate keygen --out /etc/quorate/cluster.key && scp -p /etc/quorate/cluster.key n2:/etc/quorate/")
+	s.run(t, "n2", "scp -r n1:/etc/keepalived . && quorate import n1=keepalived/keepalived.conf "+
+		"n2=/etc/keepalived/keepalived.conf --peers n1=10.0.0.1,n2=10.0.0.2 --witness WITNESS_TOKEN --node n2 > "+configFile)
+	for _, st := range readSteps(t, "migrate.md", cutOverSection) {
+		s.run(t, st.host, st.command) // the output differs between releases
+	}
+	s.waitForPair(t)
+}
+
 // importPair creates the most common installation: two hosts with HAProxy and the scripts of their
 // keepalived, and a shared witness.
 func (s *site) importPair(t *testing.T, notifyScript string) {
