@@ -190,7 +190,7 @@ func parseImportPeer(s string) (p keepalived.Peer, err error) {
 	name, address := cutNodeName(s)
 	p.Node = name
 	var problem, hint string
-	p.Address, problem, hint = values.ParseAddrPort(values.WithDefaultPort(address))
+	p.Address, problem, hint = values.ParseNodeAddress(address)
 	if problem != "" {
 		return p, usageErrorf("--peers %s: must be [NAME=]ADDRESS[:PORT]; %s", strings.TrimSpace(s), hint)
 	}

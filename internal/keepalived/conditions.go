@@ -58,6 +58,9 @@ func (t *translation) reportHookConditions() {
 	if _, ok := findCommand(all, "", "backup"); ok {
 		text += ". The backup hook also runs when the owner's daemon stops, with QUORATE_REASON=shutdown"
 	}
+	if _, ok := findCommand(all, "", "stop"); ok {
+		text += ". At a stop, all scripts together get 10 s"
+	}
 	t.addFinding(all[0].stmt.pos, Changed, "notify scripts", text, config.FormatDuration(protocol.ImportedHookTimeout))
 }
 

@@ -39,8 +39,8 @@ func (t *translation) setPeers(c *config.Config) config.ImportedNames {
 			c.Address = p.Address
 		} else if !slices.ContainsFunc(t.nodes, func(n *node) bool { return n.name == p.Node }) {
 			t.addFinding(filePos{}, Decision, "peers",
-				"no keepalived.conf was given for %s; set role: witness on that "+
-					"node, or set its priority in each group (default 100)",
+				"no keepalived.conf was given for %s; make that node a "+
+					"witness, or set its priority in each group (default 100)",
 				strings.TrimPrefix(p.Node+"="+p.Address.Addr().String(), "="))
 		}
 	}
