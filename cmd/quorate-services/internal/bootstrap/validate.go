@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"os"
 	"strings"
 	"time"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/util/slicesx"
 	"github.com/quorate/quorate/internal/util/syncx"
 )
 
@@ -109,6 +111,8 @@ func validateTemplate(template []byte, existing existingCluster) error {
 		return errors.New("election: Services need a cluster; remove the key")
 	case cfg.Role != fsm.Member:
 		return errors.New("role: no node could hold a VIP; remove the key")
+	case peersPattern.Match(template) && !spellsOutPeers(template, cfg.Peers):
+		return errors.New("peers: write each node as ADDRESS:PORT, such as " + placeholderNodes[0])
 	case existing.needsPeers && !peersPattern.Match(template):
 		return errors.New("peers: the listed nodes may already have formed the cluster. Keep the key, and correct " +
 			"it if necessary; to start over, see \"Uninstall\" in docs/kubernetes/install.md")
@@ -117,6 +121,16 @@ func validateTemplate(template []byte, existing existingCluster) error {
 			"set it to %q", cfg.Cluster, existing.name)
 	}
 	return errors.Join(config.CheckLimits(cfg), existing.checkTLSFiles(cfg.TLS))
+}
+
+// spellsOutPeers reports whether the template has each peer with its port. The init container reads the
+// list as text, and the daemon's default port is not the chart's.
+func spellsOutPeers(template []byte, peers []netip.AddrPort) bool {
+	withPort := slicesx.Filter(configuredPeers(template), func(text string) bool {
+		_, err := netip.ParseAddrPort(text)
+		return err == nil
+	})
+	return len(withPort) >= len(peers)
 }
 
 // parseTemplate parses a template with its own peers or, if it has none, with a placeholder.

@@ -36,6 +36,8 @@ func TestValidateTemplate(t *testing.T) {
 		{"vips: {web: {addresses: [10.0.0.2/24]}}", running, "the node at 10.0.0.2"},
 		{"lease: 1s\nrenew: 900ms", running, "renew"},
 		{"peers: [10.0.0.1, 10.0.0.2, 10.0.0.3]", running, "PORT"},
+		{"peers: ['fd00:1::1', 'fd00:1::2', 'fd00:1::3']", existingCluster{}, "PORT"},
+		{"peers: [10.0.0.1:7960, 10.0.0.2:7960, 10.0.0.3]", existingCluster{}, "PORT"},
 		{"lease: 1s", existingCluster{needsPeers: true}, "peers"},
 		{"peers: [10.0.0.300:7960]", running, "10.0.0.300"},
 		{"second_network: 10.1.0.0/24", running, ""},
