@@ -105,8 +105,9 @@ func (f *Fence) keepRecentUplinks(wanted map[uint32]uplinkEntry) {
 	}
 }
 
-// mayBeUplink reports whether updateUplink could change the entry of d. It spares each veth and tap
-// interface several queries. Such an interface never makes its master an uplink either.
+// mayBeUplink reports whether updateUplink could change the entry of d. It is false for most veth
+// and tap interfaces, which saves several netlink queries for each. Such an interface never makes
+// its master an uplink either.
 func (f *Fence) mayBeUplink(d device) bool {
 	return !d.guest || d.pointToPoint || f.isListedUplink(d.index)
 }

@@ -18,7 +18,8 @@ type changeSet struct {
 	indexes    map[int]bool
 }
 
-// setSubscribed records the start or the end of a subscription, around which changes are missed.
+// setSubscribed records the start or the end of a subscription. Changes may have been missed in
+// either case, so the next read is a full one.
 func (c *changeSet) setSubscribed(subscribed bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -16,7 +16,7 @@ var daemonCatalog = map[finding.ID]catalogEntry{
 		cause: "The process lacks Linux capabilities that the daemon needs.",
 		impact: "without them the daemon cannot add addresses, open raw sockets or attach the fence, so it fails " +
 			"to start or cannot hold VIPs",
-		advice: "run the daemon as root or with the capabilities in deploy/systemd/00-sandbox.conf, also in a " +
+		advice: "run the daemon as root or with CAP_NET_ADMIN, CAP_NET_RAW and CAP_SYS_ADMIN, also in a " +
 			"container; run `quorate doctor` with sudo",
 		topic: "troubleshooting.md#a-node-will-not-start-or-join",
 	},

@@ -47,7 +47,7 @@ var (
 	lossCodes      = codesOf(finding.PacketLoss, finding.LANLoss)
 	cutOffCodes    = ineligibleCodes(election.UnfitCutOff)
 	noCarrierCodes = ineligibleCodes(election.UnfitNoCarrier)
-	// lostLinkCodes are the codes under which a node may fail for a group because it has lost a link.
+	// lostLinkCodes are the codes that a node reports for a group after it has lost a link.
 	lostLinkCodes = append(ineligibleCodes(election.UnfitNoLAN, election.UnfitCheckFailed), codeOf(finding.Check))
 )
 

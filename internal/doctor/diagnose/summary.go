@@ -46,7 +46,8 @@ func Summarize(s nodestatus.Status, all []Finding) Summary {
 	return out
 }
 
-// describeView says from where the cluster is seen, and on what basis. leaseDetail follows the lease.
+// describeView returns the second line of the status. leaseDetail is printed after the lease
+// duration.
 func describeView(s nodestatus.Status, verdict finding.Severity, leaseDetail string) string {
 	if s.Election == nodestatus.ElectionVRRP {
 		return s.Node + ", a standalone VRRP router: " + NoSingleOwner
