@@ -7,17 +7,18 @@ on:
   schedule:
     - cron: "17 3 * * *" # nightly, UTC
   workflow_dispatch:
+  workflow_call:
 
 permissions:
   contents: read
 
-# A push to a pull request cancels its previous run. Other runs are never cancelled.
+# A push to a pull request cancels its previous run. Other runs are never cancelled. The group
+# does not use github.workflow, which in a called workflow is the name of the caller.
 concurrency:
-  group: ${{ github.workflow }}-${{ github.event.pull_request.number || github.run_id }}
+  group: ci-${{ github.event.pull_request.number || github.run_id }}
   cancel-in-progress: true
 
-# Each job installs the latest patch release of the Go version in go.mod. The go-version-file input
-# would select the exact minimum version, which is too old for nfpm, the package builder.
+# When release.yml calls this workflow, the event is the push of the tag, so all jobs but seeds run.
 jobs:
   test:
     name: make test
@@ -28,19 +29,12 @@ jobs:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
-      - name: Read the Go version from go.mod
-        id: go
-        run: sed -nE 's/^go ([0-9]+\.[0-9]+).*/version=\1/p' go.mod >>"$GITHUB_OUTPUT"
-      - uses: actions/setup-go@v6
+      - uses: ./.github/actions/setup-go
+      # The tests create network namespaces and load BPF programs, which requires root.
+      - uses: ./.github/actions/sudo-make
         with:
-          go-version: ${{ steps.go.outputs.version }}
-          check-latest: true
-          cache: false # root does not use the runner user's Go caches
-      - name: Allow root to use the checkout
-        run: sudo git config --system --add safe.directory "$GITHUB_WORKSPACE"
-      # The tests create network namespaces and load BPF programs, which requires root. sudo resets
-      # PATH, so pass it on to keep the Go version installed above.
-      - run: sudo -H env "PATH=$PATH" make test
+          args: test
+          logs: logs-test
 
   unprivileged:
     name: go test without root
@@ -51,14 +45,9 @@ jobs:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
-      - name: Read the Go version from go.mod
-        id: go
-        run: sed -nE 's/^go ([0-9]+\.[0-9]+).*/version=\1/p' go.mod >>"$GITHUB_OUTPUT"
-      - uses: actions/setup-go@v6
+      - uses: ./.github/actions/setup-go
         with:
-          go-version: ${{ steps.go.outputs.version }}
-          check-latest: true
-          cache-dependency-path: "**/go.sum"
+          cache: true
       - run: go test ./...
 
   test-all:
@@ -76,17 +65,11 @@ jobs:
           # The upgrade tests build earlier releases, which a shallow clone lacks.
           fetch-depth: 0
           persist-credentials: false
-      - name: Read the Go version from go.mod
-        id: go
-        run: sed -nE 's/^go ([0-9]+\.[0-9]+).*/version=\1/p' go.mod >>"$GITHUB_OUTPUT"
-      - uses: actions/setup-go@v6
+      - uses: ./.github/actions/setup-go
+      - uses: ./.github/actions/sudo-make
         with:
-          go-version: ${{ steps.go.outputs.version }}
-          check-latest: true
-          cache: false # root does not use the runner user's Go caches
-      - name: Allow root to use the checkout
-        run: sudo git config --system --add safe.directory "$GITHUB_WORKSPACE"
-      - run: sudo -H env "PATH=$PATH" make test-all SUITE=${{ matrix.suite }}
+          args: test-all SUITE=${{ matrix.suite }}
+          logs: logs-test-all-${{ matrix.suite }}
 
   seeds:
     name: make seeds
@@ -97,12 +80,7 @@ jobs:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
-      - name: Read the Go version from go.mod
-        id: go
-        run: sed -nE 's/^go ([0-9]+\.[0-9]+).*/version=\1/p' go.mod >>"$GITHUB_OUTPUT"
-      - uses: actions/setup-go@v6
+      - uses: ./.github/actions/setup-go
         with:
-          go-version: ${{ steps.go.outputs.version }}
-          check-latest: true
-          cache-dependency-path: "**/go.sum"
+          cache: true
       - run: make seeds

@@ -9,11 +9,42 @@ permissions: {}
 concurrency:
   group: ${{ github.workflow }}-${{ github.ref }}
 
-# The build runs code from the repository and its dependencies, so it has no write access. The job
-# that has write access runs none of that code.
+# The tests and the build run code from the repository and its dependencies, so they have no write
+# access. The job that has write access runs none of that code.
 jobs:
+  # make release repeats this check, but only after the tests.
+  tag:
+    name: Check the tag
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    permissions:
+      contents: read
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - run: deploy/package/check-release.sh "$(cat internal/release/VERSION)"
+        env:
+          RELEASE_TAG: ${{ github.ref_name }}
+
+  ci:
+    name: CI
+    needs: tag
+    uses: ./.github/workflows/ci.yml
+    permissions:
+      contents: read
+
+  weekly:
+    name: Weekly
+    needs: tag
+    uses: ./.github/workflows/weekly.yml
+    permissions:
+      contents: read
+
+  # Any job of a run can replace an artifact, so the build starts only when the tests have ended.
   build:
     name: make release
+    needs: [ci, weekly]
     runs-on: ubuntu-24.04
     timeout-minutes: 45
     permissions:
@@ -22,14 +53,8 @@ jobs:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
-      # ci.yml explains why this does not use go-version-file.
-      - name: Read the Go version from go.mod
-        id: go
-        run: sed -nE 's/^go ([0-9]+\.[0-9]+).*/version=\1/p' go.mod >>"$GITHUB_OUTPUT"
-      - uses: actions/setup-go@v6
+      - uses: ./.github/actions/setup-go
         with:
-          go-version: ${{ steps.go.outputs.version }}
-          check-latest: true
           cache: false # a release must not depend on what other runs have cached
       - run: make release
         env:

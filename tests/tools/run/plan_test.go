@@ -2,6 +2,7 @@ package main
 
 import (
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -79,6 +80,29 @@ func TestWorkflowRunsEverySuite(t *testing.T) {
 	want := "suite: [" + strings.Join(suites, ", ") + "]\n"
 	if text := must.Get(os.ReadFile(file))(t); !strings.Contains(string(text), want) {
 		t.Errorf("%s lacks the line %q", file, want)
+	}
+}
+
+// TestWeeklyWorkflowRunsOtherTargets checks that the weekly workflow runs each test target that make
+// test-all leaves out, and no target that the Makefile lacks.
+func TestWeeklyWorkflowRunsOtherTargets(t *testing.T) {
+	const file = "../../../.github/workflows/weekly.yml"
+	workflow := string(must.Get(os.ReadFile(file))(t))
+	makefile := string(must.Get(os.ReadFile("../../../Makefile"))(t))
+	var run []string
+	for _, m := range regexp.MustCompile(`(?m)^ +make: (.*)$`).FindAllStringSubmatch(workflow, -1) {
+		run = append(run, strings.Fields(m[1])...)
+	}
+	for _, arg := range run {
+		isVariable := strings.Contains(arg, "=")
+		if !isVariable && !strings.Contains(makefile, "\n"+arg+":") {
+			t.Errorf("%s runs make %s, but the Makefile has no such target", file, arg)
+		}
+	}
+	for _, m := range regexp.MustCompile(`(?m)^([a-z-]+-test|vm|soak|fuzz):.*##`).FindAllStringSubmatch(makefile, -1) {
+		if !slices.Contains(run, m[1]) {
+			t.Errorf("%s does not run make %s; add the target to its matrix", file, m[1])
+		}
 	}
 }
 
