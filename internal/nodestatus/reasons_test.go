@@ -33,7 +33,8 @@ func TestReasons(t *testing.T) {
 	}
 }
 
-// TestReasonsInManual checks that the manual lists every reason.
+// TestReasonsInManual checks that the manual lists every reason. Only development builds report
+// clock-slewed, so their page has that one.
 func TestReasonsInManual(t *testing.T) {
 	manual := must.Get(os.ReadFile("../../docs/reasons.md"))(t)
 	names := slices.Collect(maps.Keys(reasons))
@@ -42,8 +43,12 @@ func TestReasonsInManual(t *testing.T) {
 			names = append(names, u.String())
 		}
 	}
+	slewed := election.UnfitClockSlewed.String()
+	if older := must.Get(os.ReadFile("../../docs/upgrade-older.md"))(t); !strings.Contains(string(older), slewed) {
+		t.Errorf("docs/upgrade-older.md does not mention the reason %s", slewed)
+	}
 	for _, name := range names {
-		if !strings.Contains(string(manual), "| `"+name+"` |") {
+		if name != slewed && !strings.Contains(string(manual), "| `"+name+"` |") {
 			t.Errorf("docs/reasons.md has no row for the reason %s", name)
 		}
 	}
