@@ -17,13 +17,13 @@ import (
 // using the sources of this checkout.
 func TestGoInstall(t *testing.T) {
 	tier.Long(t)
-	m := regexp.MustCompile(`(?m)^go install (\S+)@latest$`).FindStringSubmatch(manual.Read(t, "../../docs/install.md")[0].Text)
+	line := regexp.MustCompile(`(?m)^CGO_ENABLED=0 go install (\S+)@latest$`)
+	m := line.FindStringSubmatch(manual.Read(t, "../../docs/install.md")[0].Text)
 	if m == nil {
-		t.Fatal("docs/install.md has no line of the form `go install PACKAGE@latest`")
+		t.Fatal("docs/install.md has no line of the form `CGO_ENABLED=0 go install PACKAGE@latest`")
 	}
 	dir := t.TempDir()
 	install := exec.Command("go", "install", m[1])
-	// Without CGO_ENABLED=0, a run under the race detector would compile everything again.
 	install.Env = append(os.Environ(), "GOBIN="+dir, "CGO_ENABLED=0")
 	if out, err := install.CombinedOutput(); err != nil {
 		t.Fatalf("go install %s failed: %v\n%s", m[1], err, out)

@@ -4,6 +4,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/quorate/quorate/tests/testutil/manual"
@@ -23,6 +24,45 @@ func TestSameFigures(t *testing.T) {
 		want := numbersIn(t, english, en)
 		if got := numbersIn(t, chinese, zh); !slices.Equal(got, want) {
 			t.Errorf("section %q of %s has the figures %v, want %v as in %s", zh, chinese, got, want, english)
+		}
+	}
+}
+
+// TestFiguresMatchBenchmarks checks that the README's comparison has the figures of performance.md,
+// which the benchmark generates.
+func TestFiguresMatchBenchmarks(t *testing.T) {
+	const (
+		duration = ` *([\d.]+ m?s)[^|]*\|` // a table cell, with its median
+		usage    = ` *([\d.]+ %), (\d+ MB)`
+	)
+	comparison := manual.Read(t, english)[0].Section(t, "Compared with keepalived")
+	comparison = strings.Join(strings.Fields(comparison), " ")
+	for _, tt := range []struct {
+		section string // of performance.md
+		pattern string // finds the figures in that section
+		quote   string // the README's text, with $1 for the first figure
+	}{
+		{"An ordinary year", `The owner crashes +\|` + duration + duration, "| $2 on virtual machines"},
+		{"An ordinary year", `The owner crashes +\|` + duration, "| $1 by default"},
+		{"An ordinary year", `worse in (\d+) of`, "worse than keepalived in $1,"},
+		{"An ordinary year", `of (\d+) events`, "[$1 everyday events]"},
+		{
+			"Failover time", `fails or is partitioned +\|` + duration + duration + duration,
+			"With adverts every 80 ms: $2, or $3 with tuned",
+		},
+		{"Failover time", `fails or is partitioned +\|` + duration, "With the lease of 250 ms: $1 |"},
+		{"CPU and memory usage", `\| 1 +\| quorate +\|` + usage, "| $1, $2 |"},
+		{"CPU and memory usage", `\| 1 +\| keepalived, default +\|` + usage, "| $1, $2 by default"},
+		{"CPU and memory usage", `\| 1 +\| keepalived, 80 ms adverts +\|` + usage, "With adverts every 80 ms: $1 |"},
+	} {
+		pattern := regexp.MustCompile(tt.pattern)
+		match := pattern.FindString(readSection(t, "performance.md", tt.section))
+		if match == "" {
+			t.Errorf("section %q of performance.md does not match %v", tt.section, pattern)
+			continue
+		}
+		if want := pattern.ReplaceAllString(match, tt.quote); !strings.Contains(comparison, want) {
+			t.Errorf("the README's comparison lacks %q, which section %q of performance.md gives", want, tt.section)
 		}
 	}
 }
