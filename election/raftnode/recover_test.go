@@ -1,8 +1,11 @@
 package raftnode
 
 import (
+	"bytes"
 	"errors"
+	"io/fs"
 	"net/netip"
+	"os"
 	"testing"
 	"time"
 
@@ -86,7 +89,11 @@ func TestRecover(t *testing.T) {
 	if s, err := dirs[0].SupersededBy(); err != nil || s.Cluster != instance(8) || s.Leader != selves[2] {
 		t.Errorf("SupersededBy() = %+v, %v; want cluster %s, led by n3", s, err, instance(8))
 	}
+	stored := must.Get(os.ReadFile(dirs[0].file(fileLog)))(t)
 	info := must.Get(ReadRecoveryInfo(dirs[0], discardLogger()))(t)
+	if !bytes.Equal(must.Get(os.ReadFile(dirs[0].file(fileLog)))(t), stored) {
+		t.Errorf("ReadRecoveryInfo() modified %s", fileLog)
+	}
 	if info.State.Assignments["web"].Epoch != epoch || info.LastIndex < epoch || info.LastTerm == 0 ||
 		len(info.Voters) != 3 {
 		t.Errorf("ReadRecoveryInfo() = %+v with state %+v, want 3 voters and a log that includes web's epoch %d",
@@ -121,6 +128,9 @@ func TestRecoverWithoutCluster(t *testing.T) {
 	d := realDir(t)
 	if _, err := ReadRecoveryInfo(d, discardLogger()); !errors.Is(err, ErrNothingToRecover) {
 		t.Errorf("ReadRecoveryInfo(directory without a cluster) = %v, want ErrNothingToRecover", err)
+	}
+	if _, err := os.Stat(d.file(fileLog)); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("Stat(%s) after ReadRecoveryInfo() = %v, want the file not to exist", fileLog, err)
 	}
 	err := Recover(d, fsm.Node{ID: d.Instance(), Name: "n1"}, instance(77), discardLogger())
 	if !errors.Is(err, ErrNothingToRecover) {
