@@ -68,10 +68,10 @@ another one explains is at most a consequence below its cause; --json lists them
 
 --wait waits for up to two minutes, or for the given duration, as in --wait 10m. It also waits
 while fewer than three nodes vote although peers and the witness name three or more, while the
-voters are changing, and while a node that auto_rejoin removed has no successor. It waits while
-stopping an owner would take its VIPs down, or move them from a healthy node to one that fails a
-health check, unless priorities, roles or drains leave no standby. It does not wait for the witness
-while the nodes run with different witness tokens.
+voters are changing, and while a node that auto_rejoin removed has no successor. It waits while a
+VIP is about to come up, and while stopping an owner would take its VIPs down, or move them from a
+healthy node to one that fails a health check, unless priorities, roles or drains leave no standby.
+It does not wait for the witness while the nodes run with different witness tokens.
 
 SUCCESSOR is the node that takes over if the owner fails. "quorate explain" gives the reasons.
 
@@ -188,11 +188,12 @@ func statusExitError(r statusReport, waiting bool) error {
 }
 
 // isVerdictPending reports whether the forecast or the findings are about to change, because the node has
-// just started or the cluster has just changed. --wait waits for the real verdict, but does not fail for the lack of one.
+// just started, the cluster has just changed, or a VIP is about to come up. --wait waits for the real verdict,
+// but does not fail for the lack of one.
 func isVerdictPending(st nodestatus.Status) bool {
 	isStarting := func(f diagnose.Finding) bool { return f.ID == finding.Starting }
-	isNew := func(v nodestatus.VIPStatus) bool { return v.New }
-	return st.IsForecastSettling() || slices.ContainsFunc(st.VIPs, isNew) ||
+	isComingUp := func(v nodestatus.VIPStatus) bool { return v.New || diagnose.IsComingUp(st, &v) }
+	return st.IsForecastSettling() || slices.ContainsFunc(st.VIPs, isComingUp) ||
 		slices.ContainsFunc(diagnose.Findings(st), isStarting)
 }
 

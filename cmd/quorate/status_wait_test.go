@@ -36,19 +36,48 @@ func TestStatusWaitsForVerdict(t *testing.T) {
 	}
 }
 
-// With a long lease, the voters of a new cluster are ready well before its groups have an owner.
-func TestStatusWaitsForFirstOwner(t *testing.T) {
-	f := &fakeAgent{state: healthyStatus()}
-	f.state.VIPs = []nodestatus.VIPStatus{{Name: "web", State: nodestatus.GroupUnowned, New: true}}
-	f.next = []func(*nodestatus.Status){
-		func(*nodestatus.Status) {},
-		func(s *nodestatus.Status) { s.VIPs = healthyStatus().VIPs },
+// With a long lease, the voters of a new or restarted cluster are ready well before its VIPs are up.
+func TestStatusWaitsForVIPs(t *testing.T) {
+	self := healthyStatus().Node
+	for name, v := range map[string]nodestatus.VIPStatus{
+		"new group":              {State: nodestatus.GroupUnowned, New: true},
+		"not assigned yet":       {State: nodestatus.GroupUnowned, Epoch: 7},
+		"owner without a lease":  {State: nodestatus.GroupWaiting, Epoch: 7, Owner: self},
+		"seen from another node": {State: nodestatus.GroupBackup, Epoch: 7, Owner: "n3"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			v.Name = "web"
+			f := &fakeAgent{state: healthyStatus()}
+			f.state.VIPs = []nodestatus.VIPStatus{v}
+			f.next = []func(*nodestatus.Status){
+				func(*nodestatus.Status) {},
+				func(s *nodestatus.Status) { s.VIPs = healthyStatus().VIPs },
+			}
+			_, socket := startDaemon(t, f)
+			code, stdout, stderr := quorate(t, "status", "--wait", "3m", "--socket", socket)
+			if code != exitOK || !strings.HasPrefix(stdout, "OK") {
+				t.Errorf("status --wait: exit %d, want exit 0 and the headline OK; output:\n%s%s", code, stdout, stderr)
+			}
+		})
 	}
-	_, socket := startDaemon(t, f)
-	code, stdout, stderr := quorate(t, "status", "--wait", "3m", "--socket", socket)
-	if code != exitOK || !strings.HasPrefix(stdout, "OK") {
-		t.Errorf("status --wait while a group is new: exit %d, want exit 0 and the headline OK; output:\n%s%s",
-			code, stdout, stderr)
+}
+
+// A rolling upgrade must not stall at every node for a VIP that waiting cannot bring up.
+func TestLastingOutageIsAVerdict(t *testing.T) {
+	self := healthyStatus().Node
+	for name, v := range map[string]nodestatus.VIPStatus{
+		"no eligible node": {State: nodestatus.GroupUnowned, Obstacles: &nodestatus.Obstacles{Reason: "all are drained"}},
+		"failed hook":      {State: nodestatus.GroupBackup, Owner: "n3", StartFailed: true},
+		"address in use":   {State: nodestatus.GroupWaiting, Owner: self, Conflict: &nodestatus.TakenStatus{}},
+		"outranked":        {State: nodestatus.GroupYielded, Owner: self, Problem: "p", ProblemCode: nodestatus.CodeOutranked},
+		"fault of owner":   {State: nodestatus.GroupWaiting, Owner: self, Problem: "p", ProblemCode: nodestatus.CodeQueueTooLong},
+	} {
+		v.Name = "web"
+		st := healthyStatus()
+		st.VIPs = []nodestatus.VIPStatus{v}
+		if isVerdictPending(st) {
+			t.Errorf("%s: isVerdictPending() = true, want false", name)
+		}
 	}
 }
 

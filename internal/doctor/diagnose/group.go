@@ -146,6 +146,22 @@ func unknownStateFinding(s nodestatus.Status) Finding {
 	return f.withCode(codeVIPUnknown).about(s.Node)
 }
 
+// IsComingUp reports whether a group is down although the reporting node knows of no lasting obstacle. The
+// leader is then about to assign the group, or its owner waits for a lease or for the service to start.
+func IsComingUp(s nodestatus.Status, v *nodestatus.VIPStatus) bool {
+	switch {
+	case s.Election == nodestatus.ElectionVRRP, !s.IsDown(v):
+		return false
+	case v.StartFailed, v.Conflict != nil, IsOutranked(*v):
+		return false
+	case v.Owner == "":
+		return v.Obstacles == nil
+	case v.Owner != s.Node: // v.Problem describes the reporting node
+		return true
+	}
+	return v.Problem == "" || v.ProblemCode == nodestatus.CodeLeaseRefused || v.ProblemCode == nodestatus.CodeStartPeriod
+}
+
 // downFinding explains why a group is not served.
 func downFinding(s nodestatus.Status, v *nodestatus.VIPStatus) Finding {
 	down := func(code nodestatus.Code, reason, advice string) Finding {
