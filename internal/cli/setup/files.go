@@ -86,7 +86,7 @@ func EnsureKey(cfg *config.Config) (created bool, err error) {
 	if err := os.MkdirAll(dir, 0o750); err != nil {
 		return false, wrapWriteError(dir, err)
 	}
-	err = createExclusive(cfg.KeyFile, peerlink.GenerateKey(), 0o600)
+	err = peerlink.WriteKey(cfg.KeyFile)
 	return err == nil, err
 }
 
