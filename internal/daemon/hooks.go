@@ -15,6 +15,7 @@ import (
 	"github.com/quorate/quorate/internal/health"
 	"github.com/quorate/quorate/internal/hooks"
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/protocol"
 )
 
 // checksAndHooks runs the health checks of the services behind the VIPs, and the hooks that notify
@@ -137,7 +138,7 @@ func (c *checksAndHooks) closeRunner() {
 	if c.listStopHooks != nil {
 		last = c.listStopHooks()
 	}
-	c.hooks.Close(last, expendableStopTimeout-c.expendableTime)
+	c.hooks.Close(last, protocol.ExpendableStopTimeout-c.expendableTime)
 	if len(last) > 0 {
 		notify(finalStopMessage) // the stop hooks take no time from the rest of the shutdown
 	}

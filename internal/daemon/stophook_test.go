@@ -11,6 +11,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/protocol"
 )
 
 func TestStopHooks(t *testing.T) {
@@ -23,7 +24,7 @@ func TestStopHooks(t *testing.T) {
 		"member":       {role: fsm.Member, want: "own web stop shutdown\nall web stop shutdown\n"},
 		"witness":      {role: fsm.Witness},
 		"shadow mode":  {role: fsm.Member, isShadow: true},
-		"no time left": {role: fsm.Member, used: expendableStopTimeout},
+		"no time left": {role: fsm.Member, used: protocol.ExpendableStopTimeout},
 	} {
 		out := filepath.Join(t.TempDir(), "out")
 		failAfterEcho := func(word string) fsm.Hooks {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/hooks"
+	"github.com/quorate/quorate/internal/protocol"
 	"github.com/quorate/quorate/internal/util/subprocess"
 	"github.com/quorate/quorate/internal/util/syncx"
 )
@@ -19,8 +20,6 @@ const (
 	// stopExtension. The hook's own timeout then limits the wait.
 	stopExtensionInterval = 2 * time.Second
 	stopExtension         = 15 * time.Second
-	// expendableStopTimeout is how long expendable hooks may run in total while the daemon stops.
-	expendableStopTimeout = 10 * time.Second
 	// hookPollInterval is how often a stopping daemon looks at its hooks.
 	hookPollInterval = 250 * time.Millisecond
 	// slowHookDelay is how long a hook must delay the stop to be named in the log.
@@ -52,9 +51,9 @@ func awaitShutdown(ctx context.Context, begun <-chan struct{}, send func(state s
 // superviseStop extends the stop timeout through send while hooks are running, until ctx is done. It logs the hook
 // that has been running longest, once that delays the stop.
 //
-// Expendable hooks are cut short after expendableStopTimeout. systemd may queue the jobs of other units behind
-// the daemon's stop, so a script that runs systemctl would wait for its whole timeout of an hour. superviseStop
-// returns how long expendable hooks have run.
+// Expendable hooks are cut short after protocol.ExpendableStopTimeout. systemd may queue the jobs of
+// other units behind the daemon's stop, so a script that runs systemctl would wait for its whole timeout of an
+// hour. superviseStop returns how long expendable hooks have run.
 func superviseStop(ctx context.Context, runner hookRunner, send func(state string), log *slog.Logger) time.Duration {
 	extender := newTimeoutExtender(send)
 	began := time.Now()
@@ -73,7 +72,7 @@ func superviseStop(ctx context.Context, runner hookRunner, send func(state strin
 		if slices.ContainsFunc(running, func(p hooks.Program) bool { return p.IsExpendable }) {
 			expendableTime += hookPollInterval
 		}
-		if expendableTime >= expendableStopTimeout {
+		if expendableTime >= protocol.ExpendableStopTimeout {
 			runner.CutShortExpendable()
 		}
 	}

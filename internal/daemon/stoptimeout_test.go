@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/hooks"
+	"github.com/quorate/quorate/internal/protocol"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -79,9 +80,9 @@ func TestSuperviseStop(t *testing.T) {
 			if (r.end - tt.wantEnd).Abs() > hookPollInterval {
 				t.Errorf("%s: the hooks ended after %v, want %v", name, r.end, tt.wantEnd)
 			}
-			if isUsedUp := expendableTime >= expendableStopTimeout; isUsedUp != r.isCut {
+			if isUsedUp := expendableTime >= protocol.ExpendableStopTimeout; isUsedUp != r.isCut {
 				t.Errorf("%s: superviseStop = %v with the hooks cut short = %t, want %v only if they were",
-					name, expendableTime, r.isCut, expendableStopTimeout)
+					name, expendableTime, r.isCut, protocol.ExpendableStopTimeout)
 			}
 			if margin := killAfter - r.end; margin < 5*time.Second || margin > stopExtension {
 				t.Errorf("%s: the daemon is killed %v after the hooks, want 5s to %v", name, margin, stopExtension)

@@ -1,6 +1,7 @@
 package keepalived
 
 import (
+	"fmt"
 	"io/fs"
 	"path"
 	"regexp"
@@ -59,7 +60,7 @@ func (t *translation) reportHookConditions() {
 		text += ". The backup hook also runs when the owner's daemon stops, with QUORATE_REASON=shutdown"
 	}
 	if _, ok := findCommand(all, "", "stop"); ok {
-		text += ". At a stop, all scripts together get 10 s"
+		text += fmt.Sprintf(". At a stop, all scripts together get %.0f s", protocol.ExpendableStopTimeout.Seconds())
 	}
 	t.addFinding(all[0].stmt.pos, Changed, "notify scripts", text, config.FormatDuration(protocol.ImportedHookTimeout))
 }

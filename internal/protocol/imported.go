@@ -6,3 +6,7 @@ import "time"
 // sets no limit. It is the longest that a hook can have. Nodes recognize imported hooks in a stored
 // configuration by this value, so the value must not change.
 const ImportedHookTimeout = time.Hour
+
+// ExpendableStopTimeout is how long expendable hooks, such as imported scripts, may run in total while the
+// daemon stops.
+const ExpendableStopTimeout = 10 * time.Second
