@@ -54,7 +54,7 @@ const patronictl = "patronictl -c /etc/patroni/config.yml "
 
 func newDatabase(t *testing.T) *database {
 	t.Helper()
-	s := newSite(t, "postgresql.yaml", "patroni", "etcd", "postgres")
+	s := newSite(t, "postgresql.yaml", "patroni", "etcd", "/usr/lib/postgresql/15/bin/postgres")
 	for _, h := range s.hosts {
 		h.installExample(t, "postgresql-etcd.env")
 		h.start(t, "etcd", startEtcd)

@@ -56,7 +56,11 @@ func newSiteOf(t *testing.T, hosts []int, config string, programs ...string) *si
 	t.Helper()
 	l := lab.NewForTest(t)
 	for _, p := range programs {
-		if _, err := exec.LookPath(p); err != nil {
+		switch _, err := exec.LookPath(p); {
+		case err == nil:
+		case *withExamples || *withPostgreSQL: // the caller has asked for these tests
+			t.Fatalf("%s is not installed; run make services-test", p)
+		default:
 			t.Skipf("%s is not installed (make needs)", p)
 		}
 	}
