@@ -50,6 +50,7 @@ type ClusterOptions struct {
 	Binary string        // path of the quorate binary
 	Nodes  int           // number of nodes; default 3
 	Lease  time.Duration // default DefaultLease
+	Renew  time.Duration // value of `renew:`; zero for the daemon's default
 	Fence  string        // value of `fence:`; empty for the daemon's default
 	IPv6   bool          // add VIP6 to the group
 	// Keepalived starts a keepalived with priority 100 and the same VIPs on the LAN, once the
@@ -219,6 +220,9 @@ func (c *Cluster) config(n *Node) string {
 	var extra string
 	if c.opt.Fence != "" {
 		extra = "fence: " + c.opt.Fence + "\n"
+	}
+	if c.opt.Renew != 0 {
+		extra += fmt.Sprintf("renew: %v\n", c.opt.Renew)
 	}
 	if c.opt.SecondNetwork {
 		extra += "second_network: " + secondNetwork + "\n"

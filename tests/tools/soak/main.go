@@ -30,6 +30,7 @@ type options struct {
 	from     int
 	nodes    int
 	lease    time.Duration
+	renew    time.Duration
 	nice     int
 	groups   int
 }
@@ -47,6 +48,7 @@ func main() {
 	flag.IntVar(&opt.from, "from", 0, "number of the first phase")
 	flag.IntVar(&opt.nodes, "nodes", 3, "number of nodes, 3 to 9")
 	flag.DurationVar(&opt.lease, "lease", 250*time.Millisecond, "lease duration")
+	flag.DurationVar(&opt.renew, "renew", 0, "interval between renewals; 0 selects the daemon's default")
 	flag.IntVar(&opt.nice, "nice", 0, "nice value of the daemons; the busy loops use 0, and the systemd unit uses -10")
 	flag.IntVar(&opt.groups, "groups", 1, "number of groups, 1 to 1000")
 	flag.Parse()

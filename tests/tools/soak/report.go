@@ -174,8 +174,8 @@ type evidence struct {
 // saveEvidence saves the replay command, traces and logs for a violation in the given phase. It
 // must be called while the cluster is still running.
 func (s *soak) saveEvidence(number int) error {
-	replay := fmt.Sprintf("make soak SEED=%d FROM=%d NODES=%d LEASE=%v NICE=%d GROUPS=%d",
-		s.opt.seed, number, s.opt.nodes, s.opt.lease, s.opt.nice, s.opt.groups)
+	replay := fmt.Sprintf("make soak SEED=%d FROM=%d NODES=%d LEASE=%v RENEW=%v NICE=%d GROUPS=%d",
+		s.opt.seed, number, s.opt.nodes, s.opt.lease, s.opt.renew, s.opt.nice, s.opt.groups)
 	fmt.Printf("\nphase %d failed; to replay the same faults, run: %s\n", number, replay)
 	errs := []error{os.WriteFile(filepath.Join(s.journal.dir, "replay"), []byte(replay+"\n"), 0o644)}
 	if s.cluster != nil {
