@@ -41,7 +41,7 @@ func main() {
 	var opt options
 	flag.StringVar(&opt.binary, "binary", "bin/quorate", "path of the quorate binary")
 	flag.StringVar(&opt.out, "out", "out", "directory for bench.json and bench.svg")
-	flag.StringVar(&opt.page, "page", "", "also write this manual page, and its chart in the same directory")
+	flag.StringVar(&opt.page, "page", "", "also write this manual page, and its chart and "+furtherPage+" beside it")
 	flag.StringVar(&opt.from, "from", "", "read the results from this bench.json instead of measuring")
 	flag.StringVar(&opt.only, "only", "", "run only the parts whose title contains this text; "+
 		"with -page it must be "+strings.Join(sectionTitles(), " or ")+", and only that section is updated")

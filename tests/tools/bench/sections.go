@@ -82,21 +82,37 @@ func (s section) render(r *report, own *machine) (string, error) {
 	return b.String(), err
 }
 
-// updateSections replaces the measured sections of the page at path, and leaves the rest as it is.
-func (r *report) updateSections(path string) error {
+// path returns the path of the page that has the section, given that of the main page.
+func (s section) path(mainPath string) string {
+	if strings.Contains(furtherText, "{{.Sections."+s.title+"}}") {
+		return furtherPath(mainPath)
+	}
+	return mainPath
+}
+
+// updateSections replaces the measured sections of the pages, and leaves the rest as it is.
+func (r *report) updateSections(mainPath string) error {
+	for _, s := range r.measuredSections() {
+		path := s.path(mainPath)
+		if err := r.updateSection(path, s); err != nil {
+			return fmt.Errorf("update %s: %w", path, err)
+		}
+	}
+	return nil
+}
+
+func (r *report) updateSection(path string, s section) error {
 	old, err := os.ReadFile(path)
 	if err != nil {
 		return err
 	}
-	page := string(old)
-	for _, s := range r.measuredSections() {
-		text, err := s.render(r, &r.Machine)
-		if err != nil {
-			return fmt.Errorf("update %s: %w", path, err)
-		}
-		if page, err = replaceSection(page, s.heading(), text); err != nil {
-			return fmt.Errorf("update %s: %w", path, err)
-		}
+	text, err := s.render(r, &r.Machine)
+	if err != nil {
+		return err
+	}
+	page, err := replaceSection(string(old), s.heading(), text)
+	if err != nil {
+		return err
 	}
 	return os.WriteFile(path, []byte(page), 0o644)
 }

@@ -55,13 +55,14 @@ func TestWritePage_oneSection(t *testing.T) {
 			"987 ms (987–987)",
 		},
 	}
-	old := string(must.Get(os.ReadFile("../../../docs/performance.md"))(t))
+	const published = "../../../docs/performance.md"
+	old := readPages(t, published)
 	for _, s := range sections {
 		t.Run(s.title, func(t *testing.T) {
 			tt := tests[s.title]
 			r := &tt.results
 			r.Machine.Date = "2001-02-03"
-			updated := writePageOver(t, r, old)
+			updated := writePageOver(t, r, published)
 			for _, want := range []string{tt.want, "based on 1 run", "on its own, on 2001-02-03"} {
 				if !strings.Contains(updated, want) {
 					t.Errorf("after writePage with only this section, the page does not contain %q", want)
@@ -82,11 +83,23 @@ func TestWritePage_oneSection(t *testing.T) {
 	}
 }
 
-// writePageOver returns what writePage makes of a page with the content old.
-func writePageOver(t *testing.T, r *report, old string) string {
+// readPages returns the text of the main page at path, followed by that of furtherPage.
+func readPages(t *testing.T, path string) string {
+	t.Helper()
+	return string(must.Get(os.ReadFile(path))(t)) + string(must.Get(os.ReadFile(furtherPath(path)))(t))
+}
+
+// writePageOver returns what writePage makes of a copy of the pages at oldPath. If oldPath is
+// empty, the pages are new.
+func writePageOver(t *testing.T, r *report, oldPath string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "performance.md")
-	must.Do(t, os.WriteFile(path, []byte(old), 0o644))
+	if oldPath != "" {
+		must.Do(t, os.Mkdir(filepath.Dir(furtherPath(path)), 0o755))
+		for from, to := range map[string]string{oldPath: path, furtherPath(oldPath): furtherPath(path)} {
+			must.Do(t, os.WriteFile(to, must.Get(os.ReadFile(from))(t), 0o644))
+		}
+	}
 	must.Do(t, r.writePage(path))
-	return string(must.Get(os.ReadFile(path))(t))
+	return readPages(t, path)
 }
