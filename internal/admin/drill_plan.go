@@ -20,6 +20,8 @@ func (r *drillRun) plan(ctx context.Context, req api.TryRequest) (objections []s
 	if r.st, err = r.Status(ctx); err != nil {
 		return nil, err
 	}
+	isTolerant := func(st nodestatus.Status) bool { return diagnose.FaultTolerance(st.AllVoters()) > 0 }
+	r.st = api.AwaitFollowers(ctx, r.st, r.Status, isTolerant)
 	v := api.FindGroup(r.st, req.Group)
 	doc := r.Document()
 	def, known := doc.Group(req.Group)
