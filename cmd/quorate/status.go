@@ -17,6 +17,7 @@ import (
 	"github.com/quorate/quorate/internal/host/stale"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/termui"
+	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/syncx"
 	"github.com/quorate/quorate/internal/witness/server"
 )
@@ -129,8 +130,9 @@ func parseWaitArgument(c *cobra.Command, args []string) error {
 func requestStatus(ctx context.Context, client *api.Client, wait time.Duration) (statusReport, error) {
 	st, err := client.Status(ctx)
 	deadline := time.Now().Add(wait)
+	var waiter statusWaiter
 	for time.Now().Before(deadline) && ctx.Err() == nil {
-		if err == nil && waitReason(st, true) == "" && !isVerdictPending(st) {
+		if err == nil && waiter.isDone(st, time.Now()) {
 			break
 		}
 		syncx.Sleep(ctx, time.Second)
@@ -140,6 +142,35 @@ func requestStatus(ctx context.Context, client *api.Client, wait time.Duration) 
 	r.Wait = waitReason(st, wait > 0)
 	r.Status = &st
 	return r, err
+}
+
+// A statusWaiter decides when --wait ends.
+type statusWaiter struct {
+	recoveryDeadline time.Time // zero until the cluster is first safe, but still recovering
+}
+
+// isDone reports whether st, which was taken at now, ends the wait. The wait for a cluster that seems to
+// recover is limited, because only a VIP's owner may know that the outage lasts. A rolling upgrade would
+// otherwise stall at every other node.
+func (w *statusWaiter) isDone(st nodestatus.Status, now time.Time) bool {
+	if waitReason(st, true) != "" || isVerdictPending(st) {
+		return false
+	}
+	if !isRecovering(st) {
+		return true
+	}
+	if w.recoveryDeadline.IsZero() {
+		// A restarted cluster brings its VIPs up after two leases and a few seconds.
+		w.recoveryDeadline = now.Add(2*humanize.FromMillis(st.LeaseMS) + 10*time.Second)
+	}
+	return !now.Before(w.recoveryDeadline)
+}
+
+// isRecovering reports whether the cluster is electing a leader, or a VIP is about to come up.
+func isRecovering(st nodestatus.Status) bool {
+	isComingUp := func(v nodestatus.VIPStatus) bool { return diagnose.IsComingUp(st, &v) }
+	isElecting := st.Election != nodestatus.ElectionVRRP && st.Quorum && st.Leader == ""
+	return isElecting || slices.ContainsFunc(st.VIPs, isComingUp)
 }
 
 // offlineStatus inspects this host after the request to the daemon has failed with cause.
@@ -188,12 +219,11 @@ func statusExitError(r statusReport, waiting bool) error {
 }
 
 // isVerdictPending reports whether the forecast or the findings are about to change, because the node has
-// just started, the cluster has just changed, or a VIP is about to come up. --wait waits for the real verdict,
-// but does not fail for the lack of one.
+// just started or the cluster has just changed. --wait waits for the real verdict, but does not fail for the lack of one.
 func isVerdictPending(st nodestatus.Status) bool {
 	isStarting := func(f diagnose.Finding) bool { return f.ID == finding.Starting }
-	isComingUp := func(v nodestatus.VIPStatus) bool { return v.New || diagnose.IsComingUp(st, &v) }
-	return st.IsForecastSettling() || slices.ContainsFunc(st.VIPs, isComingUp) ||
+	isNew := func(v nodestatus.VIPStatus) bool { return v.New }
+	return st.IsForecastSettling() || slices.ContainsFunc(st.VIPs, isNew) ||
 		slices.ContainsFunc(diagnose.Findings(st), isStarting)
 }
 

@@ -3,6 +3,7 @@ package main
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/quorate/quorate/internal/nodestatus"
 )
@@ -67,6 +68,7 @@ func TestLastingOutageIsAVerdict(t *testing.T) {
 	self := healthyStatus().Node
 	for name, v := range map[string]nodestatus.VIPStatus{
 		"no eligible node": {State: nodestatus.GroupUnowned, Obstacles: &nodestatus.Obstacles{Reason: "all are drained"}},
+		"held elsewhere":   {State: nodestatus.GroupUnowned, Problem: "p", ProblemCode: nodestatus.CodeHeldElsewhere},
 		"failed hook":      {State: nodestatus.GroupBackup, Owner: "n3", StartFailed: true},
 		"address in use":   {State: nodestatus.GroupWaiting, Owner: self, Conflict: &nodestatus.TakenStatus{}},
 		"outranked":        {State: nodestatus.GroupYielded, Owner: self, Problem: "p", ProblemCode: nodestatus.CodeOutranked},
@@ -75,8 +77,28 @@ func TestLastingOutageIsAVerdict(t *testing.T) {
 		v.Name = "web"
 		st := healthyStatus()
 		st.VIPs = []nodestatus.VIPStatus{v}
-		if isVerdictPending(st) {
-			t.Errorf("%s: isVerdictPending() = true, want false", name)
+		if isRecovering(st) {
+			t.Errorf("%s: isRecovering() = true, want false", name)
+		}
+	}
+}
+
+func TestWaitForRecoveryIsLimited(t *testing.T) {
+	for name, change := range map[string]func(*nodestatus.Status){
+		"election": func(s *nodestatus.Status) { s.Leader = "" },
+		"outage on another node": func(s *nodestatus.Status) {
+			s.VIPs = []nodestatus.VIPStatus{{Name: "web", State: nodestatus.GroupBackup, Epoch: 7, Owner: "n3"}}
+		},
+	} {
+		st := healthyStatus()
+		st.LeaseMS = 3000
+		change(&st)
+		var waiter statusWaiter
+		began := time.Now()
+		for _, elapsed := range []time.Duration{0, 15 * time.Second, 16 * time.Second} {
+			if got, want := waiter.isDone(st, began.Add(elapsed)), elapsed == 16*time.Second; got != want {
+				t.Errorf("%s: isDone() after %s = %t, want %t", name, elapsed, got, want)
+			}
 		}
 	}
 }

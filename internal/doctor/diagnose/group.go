@@ -152,7 +152,7 @@ func IsComingUp(s nodestatus.Status, v *nodestatus.VIPStatus) bool {
 	switch {
 	case s.Election == nodestatus.ElectionVRRP, !s.IsDown(v):
 		return false
-	case v.StartFailed, v.Conflict != nil, IsOutranked(*v):
+	case v.StartFailed, v.Conflict != nil, IsOutranked(*v), v.ProblemCode == nodestatus.CodeHeldElsewhere:
 		return false
 	case v.Owner == "":
 		return v.Obstacles == nil
