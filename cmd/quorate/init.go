@@ -29,6 +29,7 @@ import (
 	"github.com/quorate/quorate/internal/token"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/slicesx"
+	"github.com/quorate/quorate/internal/util/syncx"
 )
 
 // initOptions holds the flags and prompted settings of one run of `quorate init`.
@@ -322,24 +323,30 @@ func sharesVIPsWithKeepalived(cfg *config.Config) bool {
 	return slices.ContainsFunc(keepalived.RunningAddresses(), func(a netip.Addr) bool { return isVIP[a] })
 }
 
+// removalDelay is how long a node may take to learn of its removal, which `quorate remove` does not wait for.
+const removalDelay = 2 * time.Second
+
 // checkCanLeave returns an error if the local daemon is running and its cluster has other members.
 // This applies even if they are all unreachable, because this node's Raft state may be all that is
 // left of the cluster. An operator who stops the daemon first is assumed to intend the removal.
 func checkCanLeave(ctx context.Context, cfg *config.Config) error {
 	client := api.NewClient(cfg.Socket, version)
 	defer client.Close()
-	st, err := client.Status(ctx)
 	isOtherNode := func(m nodestatus.MemberStatus) bool { return m.Address != cfg.Address.String() }
-	switch {
-	case errors.Is(err, api.ErrNoDaemon):
-		return nil
-	case err != nil:
-		return fmt.Errorf("cannot determine whether this node is in a cluster; stop the daemon first: %w", err)
-	case st.State != nodestatus.NodeRemoved && slices.ContainsFunc(st.Members, isOtherNode):
-		return fmt.Errorf("%s is in cluster %s with other nodes. To remove it, first run `quorate remove %[1]s` on "+
-			"another node; to delete the whole cluster, first stop quorate on all nodes", cfg.Node, cfg.Cluster)
+	patience, cancel := context.WithTimeout(ctx, removalDelay)
+	defer cancel()
+	for range syncx.Ticks(patience, 100*time.Millisecond) {
+		switch st, err := client.Status(ctx); {
+		case errors.Is(err, api.ErrNoDaemon):
+			return nil
+		case err != nil:
+			return fmt.Errorf("cannot determine whether this node is in a cluster; stop the daemon first: %w", err)
+		case st.State == nodestatus.NodeRemoved || !slices.ContainsFunc(st.Members, isOtherNode):
+			return nil
+		}
 	}
-	return nil
+	return fmt.Errorf("%s is in cluster %s with other nodes. To remove it, first run `quorate remove %[1]s` on "+
+		"another node; to delete the whole cluster, first stop quorate on all nodes", cfg.Node, cfg.Cluster)
 }
 
 // undoInit reverts `quorate init` on this host: it stops the daemon and removes the node's kernel
