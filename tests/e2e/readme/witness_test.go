@@ -18,7 +18,8 @@ func TestTwoHostsAndAWitness(t *testing.T) {
 	s.ban("n3", "it was chosen as the witness host")
 	s.follow(t, "witness.md", "Set up a shared witness", promise{step: waitOnN1, owners: notN3})
 	s.waitHealthy(t, 3)
-	s.run(t, "n1", "quorate try --move web --yes 2>&1 | grep 'measured its own takeover'")
+	// The whole output is printed, because runStep needs it to recognize a stalled node.
+	s.run(t, "n1", `out=$(quorate try --move web --yes 2>&1); echo "$out"; echo "$out" | grep -q 'measured its own takeover'`)
 
 	s.hosts["n3"].crash(t, "quorate-witness")
 	s.waitStatus(t, "the VIP is served without the witness", func(st nodestatus.Status) bool {
