@@ -124,7 +124,9 @@ func prepareToolchain(ctx context.Context, cache string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	compile := "go mod download && CGO_ENABLED=0 go build -trimpath -buildvcs=false -ldflags '-s -w' -o /dev/null ./cmd/quorate"
+	// The image has the controller too, which is a separate module.
+	const build = "CGO_ENABLED=0 go build -trimpath -buildvcs=false -ldflags '-s -w' -o /dev/null"
+	compile := "go mod download && " + build + " ./cmd/quorate && cd cmd/quorate-services && " + build + " ."
 	cmd := exec.CommandContext(ctx, "sh", "-c", compile)
 	cmd.Env = append(os.Environ(), "GOFLAGS=-modcacherw", "GOMODCACHE="+filepath.Join(dir, "modules"),
 		"GOCACHE="+filepath.Join(dir, "compiled"),
