@@ -29,8 +29,8 @@ func TestPriorityRulesKeepTheMark(t *testing.T) {
 				s.run(t, "ip addr del "+vip6.String()+"/64 dev eth0", "ip neigh add proxy "+vip6.String()+" dev eth0")
 			}
 			const rule = ` priority 1000000; meta priority set "0:6"; }; }`
-			s.host.NFT(t, "table arp qos { chain out { type filter hook output"+rule)
-			s.host.NFT(t, "table inet qos { chain out { type filter hook postrouting"+rule)
+			s.host.NFT(t, "table arp qos { chain sent { type filter hook output"+rule)
+			s.host.NFT(t, "table inet qos { chain sent { type filter hook postrouting"+rule)
 			s.run(t, "ip link set eth0 address 02:00:00:00:00:77")
 			s.host.WaitForIPv6(t)
 			for _, vip := range []netip.Addr{vip4, vip6} {
@@ -51,7 +51,7 @@ func TestPriorityRulesKeepTheMark(t *testing.T) {
 // skipWithoutEgressHook skips a test that uses checkPriority if the kernel cannot run its chain.
 func (n *network) skipWithoutEgressHook(t *testing.T) {
 	t.Helper()
-	const probe = "table netdev probe { chain out { type filter hook egress device lo priority 0; }; }"
+	const probe = "table netdev probe { chain sent { type filter hook egress device lo priority 0; }; }"
 	var out []byte
 	var err error
 	n.member.Run(t, func() error {
@@ -67,7 +67,7 @@ func (n *network) skipWithoutEgressHook(t *testing.T) {
 // given priority.
 func (n *network) checkPriority(t *testing.T, match, want string, send func()) {
 	t.Helper()
-	n.member.NFT(t, "table netdev look { chain out { type filter hook egress device eth0 priority 0; "+
+	n.member.NFT(t, "table netdev look { chain sent { type filter hook egress device eth0 priority 0; "+
 		fmt.Sprintf("%s meta priority %q counter; %[1]s meta priority != %q counter; }; }", match, want))
 	defer n.member.NFT(t, "delete table netdev look")
 	var right, wrong int
@@ -99,7 +99,7 @@ func TestNoMarkOnOtherPackets(t *testing.T) {
 	attachAll(t, f)
 	other("2")
 	n.addNATRule(t, "out", "udp dport 10 masquerade")
-	n.member.NFT(t, `table ip6 qos { chain out { type filter hook output priority mangle;
+	n.member.NFT(t, `table ip6 qos { chain sent { type filter hook output priority mangle;
 		icmpv6 type nd-neighbor-advert meta priority set "1:10"; }; }`)
 
 	n.checkPriority(t, "icmpv6 type nd-neighbor-advert", "1:10", func() {

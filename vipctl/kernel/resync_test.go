@@ -116,6 +116,7 @@ func indexOf(t *testing.T, k *Kernel, name string) int {
 // reported, even if its notification is lost.
 func TestWatchFiltersOwnAddresses(t *testing.T) {
 	k, host, _ := newLAN(t)
+	skipWithoutMarks(t, k)
 	addHostAddrs(t, host, "1")
 	w, lost := newRecordingWatcher(k)
 	f := w.subscriber()

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/vipctl/kernel"
@@ -155,7 +156,11 @@ func TestParentIsRenamed(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		return netlink.LinkSetName(dev, "lan0")
+		if err := netlink.LinkSetName(dev, "lan0"); !errors.Is(err, unix.EBUSY) {
+			return err
+		}
+		// Before Linux 6.2, only an interface that is down can be renamed.
+		return errors.Join(netlink.LinkSetDown(dev), netlink.LinkSetName(dev, "lan0"), netlink.LinkSetUp(dev))
 	})
 	for _, v := range vmacs {
 		must.Do(t, l.devicesA.SetDown(v.Device))

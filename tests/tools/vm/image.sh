@@ -15,7 +15,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 mirror=${MIRROR:-$(apt-get indextargets --format '$(ORIGIN) $(CODENAME) $(REPO_URI)' 'Created-By: Packages' |
 	awk '$1 == "Debian" && $2 !~ /-/ { print $3; exit }')}
 mirror=${mirror:-http://deb.debian.org/debian}
-packages=systemd-sysv,dbus,udev,kmod,ifupdown,iproute2,nftables,procps,busybox-static,keepalived,ipvsadm,systemd-timesyncd
+packages=systemd-sysv,dbus,udev,kmod,ifupdown,iproute2,nftables,procps,busybox-static,keepalived,ipvsadm,systemd-timesyncd,strace
 modules="virtio_pci virtio_blk ext4 9pnet_virtio" # for the disk, and for the shared directory before Linux 5.17
 work=$(mktemp -d)
 root=$work/root
