@@ -112,21 +112,33 @@ func (c *cluster) writeConfigs(share string, opt options) error {
 	return nil
 }
 
-// settle waits until every node is healthy and the VIP is up.
-func (c *cluster) settle(ctx context.Context) error {
+// await calls check at the given interval until check succeeds, for at most settleTimeout. The error
+// after a timeout names the goal, and includes the last error of check.
+func await(ctx context.Context, goal string, interval time.Duration, check func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
 	defer cancel()
 	for {
-		err := c.checkHealthy(ctx)
-		if err == nil && c.probe.owner() != "" {
+		err := check(ctx)
+		if err == nil {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("wait until the cluster is healthy: %w: %w", ctx.Err(), err)
-		case <-time.After(statusInterval):
+		if timeout := lab.Sleep(ctx, interval); timeout != nil {
+			return fmt.Errorf("wait for %s: %w: %w", goal, timeout, err)
 		}
 	}
+}
+
+// settle waits until every node is healthy and the VIP is up.
+func (c *cluster) settle(ctx context.Context) error {
+	return await(ctx, "a healthy cluster", statusInterval, func(ctx context.Context) error {
+		if err := c.checkHealthy(ctx); err != nil {
+			return err
+		}
+		if c.probe.owner() == "" {
+			return errors.New("the VIP is down")
+		}
+		return nil
+	})
 }
 
 // checkHealthy queries the status of every node, and returns an error for each unhealthy one.
@@ -179,16 +191,10 @@ func (c *cluster) owner() (*machine, error) {
 
 // awaitFailover waits until a machine other than m holds the VIP.
 func (c *cluster) awaitFailover(ctx context.Context, m *machine) error {
-	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
-	defer cancel()
-	for {
-		if o := c.probe.owner(); o != "" && o != m.name {
-			return nil
+	return await(ctx, "a failover", pollInterval, func(context.Context) error {
+		if o := c.probe.owner(); o == "" || o == m.name {
+			return fmt.Errorf("no other node took over the VIP from %s", m.name)
 		}
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("no other node took over the VIP from %s: %w", m.name, ctx.Err())
-		case <-time.After(pollInterval):
-		}
-	}
+		return nil
+	})
 }

@@ -183,22 +183,12 @@ func (p *lvsPair) checkMigrated(ctx context.Context) error {
 
 // awaitService waits until owner holds the VIPs, and each virtual server serves a new connection.
 func (p *lvsPair) awaitService(ctx context.Context, owner string) error {
-	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
-	defer cancel()
-	for {
-		var err error
+	return await(ctx, "the virtual servers", statusInterval, func(ctx context.Context) error {
 		if got := p.probe.owner(); got != owner {
-			err = fmt.Errorf("the VIP's owner is %q, want %s", got, owner)
-		} else {
-			err = errors.Join(p.echo(ctx, directVIP), p.echo(ctx, natVIP))
+			return fmt.Errorf("the VIP's owner is %q, want %s", got, owner)
 		}
-		if err == nil {
-			return nil
-		}
-		if timeout := lab.Sleep(ctx, statusInterval); timeout != nil {
-			return fmt.Errorf("wait for the virtual servers: %w: %w", timeout, err)
-		}
-	}
+		return errors.Join(p.echo(ctx, directVIP), p.echo(ctx, natVIP))
+	})
 }
 
 // echo fails unless a new connection to vip echoes data. Only the real servers have an echo service.

@@ -85,6 +85,11 @@ func (c *cluster) moveUnderLoad(ctx context.Context, owner *machine) error {
 		return err
 	}
 	defer func() { _ = load.Close() }() // a broken stream shows in the throughput
+	// The machine first starts a process for each earlier connection, which can outlast the
+	// measurement. Any throughput after the move would then pass the comparison.
+	if err := awaitEcho(ctx, load); err != nil {
+		return err
+	}
 	direct, err := throughput(ctx, load)
 	if err != nil {
 		return err
@@ -102,6 +107,16 @@ func (c *cluster) moveUnderLoad(ctx context.Context, owner *machine) error {
 			kept/1e6, direct/1e6)
 	}
 	return nil
+}
+
+// awaitEcho waits until the streams have echoed data.
+func awaitEcho(ctx context.Context, streams *lab.TCPStreams) error {
+	return await(ctx, "the echo service", pollInterval, func(context.Context) error {
+		if streams.BytesEchoed.Load() == 0 {
+			return fmt.Errorf("no data was echoed, and %d connections broke", streams.NumFailed())
+		}
+		return nil
+	})
 }
 
 // throughput returns the bytes per second that the streams echo, once they have settled.
