@@ -86,13 +86,16 @@ func (c *cluster) moveUnderLoad(ctx context.Context, owner *machine) error {
 	}
 	defer func() { _ = load.Close() }() // a broken stream shows in the throughput
 	// The machine first starts a process for each earlier connection, which can outlast the
-	// measurement. Any throughput after the move would then pass the comparison.
+	// measurement.
 	if err := awaitEcho(ctx, load); err != nil {
 		return err
 	}
 	direct, err := throughput(ctx, load)
 	if err != nil {
 		return err
+	}
+	if direct == 0 {
+		return errors.New("the transfer stalled before the move, so there is no throughput to compare with")
 	}
 	if _, err := owner.run(ctx, "quorate move web "+c.machines[owner.number%len(c.machines)].name); err != nil {
 		return err
