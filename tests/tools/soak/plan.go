@@ -46,6 +46,9 @@ type step struct {
 	Hold  time.Duration
 }
 
+// dropsCarrier reports whether the fault takes the carrier from the target's interface.
+func (s step) dropsCarrier() bool { return s.Fault == "pull" || s.Fault == "flap" }
+
 // currentOwner selects the node that is the owner when the step starts.
 const currentOwner = -1
 

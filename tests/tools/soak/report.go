@@ -139,7 +139,7 @@ func (s *soak) report(runErr error) error {
 	}
 	keepalivedState := "stayed Backup"
 	if st.keepalivedActive {
-		keepalivedState = "LEFT BACKUP"
+		keepalivedState = "left Backup, which is a violation unless a node was listening after a loss of carrier"
 	}
 	fmt.Printf(`
 seed %d, %d phases in %v

@@ -7,6 +7,7 @@ import (
 	"os"
 	"runtime"
 	"runtime/debug"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -23,7 +24,8 @@ const (
 	// faultAftermath is how long after its end a fault can still explain a failover.
 	faultAftermath = 2 * time.Second
 	// advertInterval is long enough that the neighboring keepalived does not take over, as it
-	// legitimately would, while faults leave the cluster without a quorum.
+	// legitimately would, while faults leave the cluster without a quorum. See explainsTakeover for
+	// the exception.
 	advertInterval = 10 * time.Second
 	// checkInterval is the time between checks for violations during a phase.
 	checkInterval = 2 * time.Second
@@ -175,7 +177,7 @@ func (s *soak) runPhase(ctx context.Context, p phase) error {
 	from := lab.Now()
 	inner, cancel := context.WithCancelCause(ctx)
 	var watching sync.WaitGroup
-	watching.Go(func() { s.watch(inner, cancel, from) })
+	watching.Go(func() { s.watch(inner, cancel, p, from) })
 	var err error
 	switch p.Kind {
 	case chaos:
@@ -233,26 +235,34 @@ func (s *soak) waitAllServed(ctx context.Context) error {
 }
 
 // watch periodically checks for violations, and cancels the phase when it finds one.
-func (s *soak) watch(ctx context.Context, cancel context.CancelCauseFunc, from lab.Instant) {
+func (s *soak) watch(ctx context.Context, cancel context.CancelCauseFunc, p phase, from lab.Instant) {
 	for lab.Sleep(ctx, checkInterval) == nil {
 		v, err := s.cluster.Judge(from, lab.Now())
-		if err = errors.Join(violations(v), err); err != nil {
+		if err = errors.Join(violations(p, v), err); err != nil {
 			cancel(err)
 			return
 		}
 	}
 }
 
-// violations returns an error if the verdict shows two owners or a takeover by keepalived.
-func violations(v lab.Verdict) error {
+// violations returns an error if the verdict of a phase shows two owners, or a takeover by keepalived
+// that the phase does not explain.
+func violations(p phase, v lab.Verdict) error {
 	var errs []error
 	if v.TwoOwners > 0 {
 		errs = append(errs, fmt.Errorf("%w: %v with two owners, at %v", errViolation, v.TwoOwners, v.Overlaps))
 	}
-	if v.KeepalivedActive {
+	if v.KeepalivedActive && !explainsTakeover(p, v) {
 		errs = append(errs, fmt.Errorf("%w: the neighboring keepalived left the Backup state", errViolation))
 	}
 	return errors.Join(errs...)
+}
+
+// explainsTakeover reports whether keepalived was right to take over during a phase. A node that loses
+// its carrier while no owner serves listens for three advert intervals before it takes the VIP (the rule
+// listen-after-missed-adverts). That outage grows with advertInterval, so no interval is long enough.
+func explainsTakeover(p phase, v lab.Verdict) bool {
+	return slices.ContainsFunc(p.Steps, step.dropsCarrier) && v.Outage >= advertInterval
 }
 
 // evaluatePhase checks a completed phase for violations, and adds it to the statistics.
@@ -265,5 +275,5 @@ func (s *soak) evaluatePhase(p phase, from lab.Instant) error {
 	fmt.Printf("%8.1f s  phase %d, %s: %d faults, %d owner changes, longest outage %v, two owners %v\n",
 		s.journal.seconds(to), p.Number, p, s.stats.phaseFaults, len(ownerChanges(replies)),
 		max(v.Outage, v.Outage6).Round(time.Millisecond), v.TwoOwners)
-	return errors.Join(violations(v), err, s.checkForPanics())
+	return errors.Join(violations(p, v), err, s.checkForPanics())
 }
