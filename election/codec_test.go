@@ -268,6 +268,9 @@ func FuzzDecode(f *testing.F) {
 		want := m
 		switch m := m.(type) {
 		case Renewal:
+			if m.Raft.Role == 0 {
+				m.Raft.Term = 0 // no node sends a term without a role, so the encoder may omit both
+			}
 			again = AppendRenewal(nil, m)
 			// The message is encoded as a single part.
 			m.Part = 0
