@@ -367,14 +367,26 @@ func TestExplainAgreesWithPlace(t *testing.T) {
 	}
 }
 
+// FuzzPlace checks the assignments of Place, and that the placement comes to rest.
 func FuzzPlace(f *testing.F) {
 	f.Add(uint64(1), uint64(2))
+	// With these seeds, the first plan reunites groups that must be together.
+	f.Add(uint64(181), uint64(0))
+	f.Add(uint64(20463), uint64(143242))
+	f.Add(uint64(35843), uint64(250902))
 	f.Fuzz(func(t *testing.T, a, b uint64) {
 		s := newGenerator(a).state()
 		v := newGenerator(b).view(s)
-		for _, as := range Place(s, v) {
-			checkAssign(t, a, s, v, as)
-			s = commit(t, s, v, as)
+		commitPlan := func() {
+			for _, as := range Place(s, v) {
+				checkAssign(t, a, s, v, as)
+				s = commit(t, s, v, as)
+			}
+		}
+		units := len(newPlan(s, v).units)
+		commitPlan()
+		if len(newPlan(s, v).units) < units {
+			commitPlan()
 		}
 		if again := Place(s, v); len(again) != 0 {
 			t.Fatalf("Place() after committing its result = %+v, want no moves", again)
