@@ -102,6 +102,15 @@ func TestOverlapsForClients(t *testing.T) {
 	}
 }
 
+func TestOverlapsWithoutHost(t *testing.T) {
+	traces := []Trace{makeTrace("a", "ab", "b", "bc", "c")}
+	for host, want := range map[string]time.Duration{"a": DefaultPeriod, "b": 0, "absent": 2 * DefaultPeriod} {
+		if got := TotalLength(overlapsInEither(nil, withoutHost(traces, host))); got != want {
+			t.Errorf("time with two owners without host %q = %v, want %v", host, got, want)
+		}
+	}
+}
+
 func TestOutage(t *testing.T) {
 	tr := makeTrace("a", "a", "-", "-", "-", "b", "b", "-")
 	from := tr.Requests[0]

@@ -20,6 +20,8 @@ type Verdict struct {
 	TwoOwners time.Duration `json:"two_owners_ns"`
 	Overlaps  []Span        `json:"overlaps"` // the spans with two owners
 	Owners    []string      `json:"owners"`   // the hosts that replied, in order
+	// The part of TwoOwners in which both owners were nodes of the cluster, and not keepalived.
+	TwoNodes time.Duration `json:"two_nodes_ns"`
 	// Whether keepalived sent an advert or held a VIP.
 	KeepalivedActive bool `json:"keepalived_left"`
 	// Longest time in which the probe sent no request.
@@ -41,17 +43,35 @@ func (c *Cluster) Judge(from, to Instant) (Verdict, error) {
 	v.Outage = Outage(t4[0].Replies, from, to).Length()
 	v.Owners = Owners(t4[0].Replies, from, to)
 	v.ProbeGap = LongestProbeGap(t4[0], from, to).Length()
-	v.Overlaps = Overlaps(t4)
 	if len(t6) > 0 {
 		v.Outage6 = Outage(t6[0].Replies, from, to).Length()
-		v.Overlaps = union(append(v.Overlaps, Overlaps(t6)...))
 	}
+	v.Overlaps = overlapsInEither(t4, t6)
 	v.TwoOwners = TotalLength(v.Overlaps)
+	v.TwoNodes = v.TwoOwners
 	v.ClientOutage = Outage(c.Client.TraceBetween(from, to).Replies, from, to).Length()
 	if c.keepalivedHost != nil {
-		v.KeepalivedActive = c.Watches[c.keepalivedHost.Name].WasActive(from, to)
+		name := c.keepalivedHost.Name
+		v.KeepalivedActive = c.Watches[name].WasActive(from, to)
+		if v.TwoOwners > 0 {
+			v.TwoNodes = TotalLength(overlapsInEither(withoutHost(t4, name), withoutHost(t6, name)))
+		}
 	}
 	return v, c.observersErr()
+}
+
+// overlapsInEither returns the spans with two owners of the IPv4 VIP or of the IPv6 VIP.
+func overlapsInEither(t4, t6 []Trace) []Span {
+	return union(append(Overlaps(t4), Overlaps(t6)...))
+}
+
+// withoutHost returns copies of the traces that lack the replies of the named host.
+func withoutHost(traces []Trace, name string) []Trace {
+	traces = slices.Clone(traces)
+	for i, t := range traces {
+		traces[i].Replies = slices.DeleteFunc(slices.Clone(t.Replies), func(r Reply) bool { return r.Host == name })
+	}
+	return traces
 }
 
 func (c *Cluster) observersErr() error {

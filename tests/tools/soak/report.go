@@ -28,6 +28,7 @@ type stats struct {
 	outage           time.Duration
 	outagePhase      int // the phase of the longest outage
 	twoOwners        time.Duration
+	twoNodes         time.Duration // the part of twoOwners that does not involve keepalived
 	keepalivedActive bool
 	starved          time.Duration // total time with CPU starvation
 	starvedOnly      time.Duration // total time in starved phases, which have no faults
@@ -63,6 +64,7 @@ func (st *stats) addPhase(p phase, v lab.Verdict, failovers int) {
 	st.phases++
 	st.failovers += failovers
 	st.twoOwners += v.TwoOwners
+	st.twoNodes += v.TwoNodes
 	st.keepalivedActive = st.keepalivedActive || v.KeepalivedActive
 	outage := max(v.Outage, v.Outage6)
 	if outage > st.outage {
@@ -147,14 +149,14 @@ faults injected   %d: %s
                   %d commands were refused or sent to an unreachable node
 failovers         %d owner changes observed by the probe
 longest outage    %d ms, in phase %d; overlapping faults can cause a loss of quorum
-two owners        %d ms
+two owners        %d ms, of which %d ms between nodes
 keepalived        %s
 CPU starvation    %v, of which %v without any fault:
                   %d false failovers, %d leader changes, longest outage %d ms,
                   of which up to %d ms may be a stall of the probe itself
 `, s.opt.seed, st.phases, length,
 		total, strings.Join(counts, ", "), st.refused,
-		st.failovers, sum.LongestOutageMS, st.outagePhase, sum.TwoOwnersMS, keepalivedState,
+		st.failovers, sum.LongestOutageMS, st.outagePhase, sum.TwoOwnersMS, st.twoNodes.Milliseconds(), keepalivedState,
 		sum.Starved, sum.StarvedOnly, st.falseFailovers, st.leaderChanges, sum.StarvedOutageMS, sum.StarvedBlindMS)
 	fmt.Printf("Results are in %s\n", s.journal.dir)
 	return errors.Join(s.journal.write("summary.json", sum), s.journal.close())

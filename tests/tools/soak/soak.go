@@ -27,6 +27,9 @@ const (
 	// legitimately would, while faults leave the cluster without a quorum. See explainsTakeover for
 	// the exception.
 	advertInterval = 10 * time.Second
+	// maxPreemptionOverlap is how long keepalived may take to drop the VIPs after the cluster's first
+	// advert. It is far below advertInterval, so a second advert would come too late.
+	maxPreemptionOverlap = time.Second
 	// checkInterval is the time between checks for violations during a phase.
 	checkInterval = 2 * time.Second
 )
@@ -245,15 +248,21 @@ func (s *soak) watch(ctx context.Context, cancel context.CancelCauseFunc, p phas
 	}
 }
 
-// violations returns an error if the verdict of a phase shows two owners, or a takeover by keepalived
-// that the phase does not explain.
+// violations returns an error if the verdict of a phase shows two owners or a takeover by keepalived.
+// If the phase explains the takeover, keepalived may briefly overlap with the node that preempts it.
 func violations(p phase, v lab.Verdict) error {
 	var errs []error
-	if v.TwoOwners > 0 {
-		errs = append(errs, fmt.Errorf("%w: %v with two owners, at %v", errViolation, v.TwoOwners, v.Overlaps))
-	}
-	if v.KeepalivedActive && !explainsTakeover(p, v) {
+	var allowedOverlap time.Duration
+	switch {
+	case !v.KeepalivedActive:
+	case explainsTakeover(p, v):
+		allowedOverlap = maxPreemptionOverlap
+	default:
 		errs = append(errs, fmt.Errorf("%w: the neighboring keepalived left the Backup state", errViolation))
+	}
+	if v.TwoNodes > 0 || v.TwoOwners > allowedOverlap {
+		errs = append(errs, fmt.Errorf("%w: %v with two owners, of which %v between nodes, at %v",
+			errViolation, v.TwoOwners, v.TwoNodes, v.Overlaps))
 	}
 	return errors.Join(errs...)
 }

@@ -9,7 +9,7 @@ import (
 )
 
 func TestViolations(t *testing.T) {
-	const listening = 3 * advertInterval
+	const listening, brief = 3 * advertInterval, time.Millisecond
 	tests := []struct {
 		name    string
 		fault   string
@@ -20,9 +20,15 @@ func TestViolations(t *testing.T) {
 		{"takeover while a node listens", "pull", lab.Verdict{Outage: listening, KeepalivedActive: true}, nil},
 		{"takeover without a loss of carrier", "kill", lab.Verdict{Outage: listening, KeepalivedActive: true}, errViolation},
 		{"takeover after a short outage", "pull", lab.Verdict{Outage: time.Second, KeepalivedActive: true}, errViolation},
+		{"two owners without a takeover", "pull", lab.Verdict{Outage: listening, TwoOwners: brief}, errViolation},
+		{"preemption", "pull", lab.Verdict{Outage: listening, KeepalivedActive: true, TwoOwners: brief}, nil},
 		{
-			"two owners after a takeover", "pull",
-			lab.Verdict{Outage: listening, KeepalivedActive: true, TwoOwners: time.Millisecond}, errViolation,
+			"keepalived misses an advert", "pull",
+			lab.Verdict{Outage: listening, KeepalivedActive: true, TwoOwners: advertInterval}, errViolation,
+		},
+		{
+			"two nodes after a takeover", "pull",
+			lab.Verdict{Outage: listening, KeepalivedActive: true, TwoOwners: brief, TwoNodes: brief}, errViolation,
 		},
 	}
 	for _, tt := range tests {
