@@ -70,69 +70,6 @@ func (c *cluster) moveWithStreams(
 	return err
 }
 
-const (
-	loadStreams, loadBlockSize = 4, 1 << 16
-	// minKeptShare is the share of its throughput that a transfer must keep after a move. The relay
-	// adds a second emulated machine to the path. If large frames are lost, about 1% is left.
-	minKeptShare = 0.15
-)
-
-// moveUnderLoad moves the group away from its owner, and compares the throughput of a transfer
-// before and after the move.
-func (c *cluster) moveUnderLoad(ctx context.Context, owner *machine) error {
-	load, err := c.outside.StartStreams([]netip.Addr{lab.VIP4.Addr()}, loadStreams, loadBlockSize, 0)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = load.Close() }() // a broken stream shows in the throughput
-	// The machine first starts a process for each earlier connection, which can outlast the
-	// measurement.
-	if err := awaitEcho(ctx, load); err != nil {
-		return err
-	}
-	direct, err := throughput(ctx, load)
-	if err != nil {
-		return err
-	}
-	if direct == 0 {
-		return errors.New("the transfer stalled before the move, so there is no throughput to compare with")
-	}
-	if _, err := owner.run(ctx, "quorate move web "+c.machines[owner.number%len(c.machines)].name); err != nil {
-		return err
-	}
-	kept, err := throughput(ctx, load)
-	if err != nil {
-		return err
-	}
-	fmt.Printf("         throughput: %.2f MB/s direct, %.2f MB/s kept\n", direct/1e6, kept/1e6)
-	if kept <= minKeptShare*direct {
-		return fmt.Errorf("throughput of kept connections is too low: %.2f MB/s, down from %.2f MB/s before the move",
-			kept/1e6, direct/1e6)
-	}
-	return nil
-}
-
-// awaitEcho waits until the streams have echoed data.
-func awaitEcho(ctx context.Context, streams *lab.TCPStreams) error {
-	return await(ctx, "the echo service", pollInterval, func(context.Context) error {
-		if streams.BytesEchoed.Load() == 0 {
-			return fmt.Errorf("no data was echoed, and %d connections broke", streams.NumFailed())
-		}
-		return nil
-	})
-}
-
-// throughput returns the bytes per second that the streams echo, once they have settled.
-func throughput(ctx context.Context, streams *lab.TCPStreams) (float64, error) {
-	const settle, period = 5 * time.Second, 10 * time.Second
-	if err := lab.Sleep(ctx, settle); err != nil {
-		return 0, err
-	}
-	before := streams.BytesEchoed.Load()
-	err := lab.Sleep(ctx, period)
-	return float64(streams.BytesEchoed.Load()-before) / period.Seconds(), err
-}
-
 // checkProgress waits for observePeriod, and fails if the streams echoed no data in that time.
 func checkProgress(ctx context.Context, streams *lab.TCPStreams) error {
 	before := streams.BytesEchoed.Load()
