@@ -43,10 +43,11 @@ type soak struct {
 	lab     *lab.Lab
 	cluster *lab.Cluster
 
-	mu         sync.Mutex
-	claims     map[claim]bool
-	faultSpans []lab.Span // when the faults of the last chaos phase were active
-	handoverMu sync.Mutex // serializes handovers; see inject
+	mu            sync.Mutex
+	claims        map[claim]bool
+	faultSpans    []lab.Span // when the faults of the last chaos phase were active
+	carrierLosses []lab.Span // those of faultSpans in which a node lost its carrier
+	handoverMu    sync.Mutex // serializes handovers; see inject
 }
 
 // A claim reserves a layer of one node, or of the whole lab, for one fault.
@@ -180,7 +181,7 @@ func (s *soak) runPhase(ctx context.Context, p phase) error {
 	from := lab.Now()
 	inner, cancel := context.WithCancelCause(ctx)
 	var watching sync.WaitGroup
-	watching.Go(func() { s.watch(inner, cancel, p, from) })
+	watching.Go(func() { s.watch(inner, cancel, from) })
 	var err error
 	switch p.Kind {
 	case chaos:
@@ -238,24 +239,32 @@ func (s *soak) waitAllServed(ctx context.Context) error {
 }
 
 // watch periodically checks for violations, and cancels the phase when it finds one.
-func (s *soak) watch(ctx context.Context, cancel context.CancelCauseFunc, p phase, from lab.Instant) {
+func (s *soak) watch(ctx context.Context, cancel context.CancelCauseFunc, from lab.Instant) {
 	for lab.Sleep(ctx, checkInterval) == nil {
 		v, err := s.cluster.Judge(from, lab.Now())
-		if err = errors.Join(violations(p, v), err); err != nil {
+		if err = errors.Join(s.checkVerdict(v), err); err != nil {
 			cancel(err)
 			return
 		}
 	}
 }
 
-// violations returns an error if the verdict of a phase shows two owners or a takeover by keepalived.
-// If the phase explains the takeover, keepalived may briefly overlap with the node that preempts it.
-func violations(p phase, v lab.Verdict) error {
+// checkVerdict returns the violations in the verdict of the current phase.
+func (s *soak) checkVerdict(v lab.Verdict) error {
+	outage := lab.Outage(s.cluster.Probes4[0].TraceBetween(v.From, v.To).Replies, v.From, v.To)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return violations(v, explainsTakeover(outage, s.carrierLosses))
+}
+
+// violations returns an error if a verdict shows two owners or a takeover by keepalived. If a takeover
+// is allowed, keepalived may briefly overlap with the node that preempts it.
+func violations(v lab.Verdict, allowTakeover bool) error {
 	var errs []error
 	var allowedOverlap time.Duration
 	switch {
 	case !v.KeepalivedActive:
-	case explainsTakeover(p, v):
+	case allowTakeover:
 		allowedOverlap = maxPreemptionOverlap
 	default:
 		errs = append(errs, fmt.Errorf("%w: the neighboring keepalived left the Backup state", errViolation))
@@ -267,11 +276,12 @@ func violations(p phase, v lab.Verdict) error {
 	return errors.Join(errs...)
 }
 
-// explainsTakeover reports whether keepalived was right to take over during a phase. A node that loses
+// explainsTakeover reports whether keepalived was right to take over after an outage. A node that loses
 // its carrier while no owner serves listens for three advert intervals before it takes the VIP (the rule
 // listen-after-missed-adverts). That outage grows with advertInterval, so no interval is long enough.
-func explainsTakeover(p phase, v lab.Verdict) bool {
-	return slices.ContainsFunc(p.Steps, step.dropsCarrier) && v.Outage >= advertInterval
+func explainsTakeover(outage lab.Span, carrierLosses []lab.Span) bool {
+	duringOutage := func(loss lab.Span) bool { return loss.From <= outage.To && outage.From <= loss.To }
+	return outage.Length() >= advertInterval && slices.ContainsFunc(carrierLosses, duringOutage)
 }
 
 // evaluatePhase checks a completed phase for violations, and adds it to the statistics.
@@ -284,5 +294,5 @@ func (s *soak) evaluatePhase(p phase, from lab.Instant) error {
 	fmt.Printf("%8.1f s  phase %d, %s: %d faults, %d owner changes, longest outage %v, two owners %v\n",
 		s.journal.seconds(to), p.Number, p, s.stats.phaseFaults, len(ownerChanges(replies)),
 		max(v.Outage, v.Outage6).Round(time.Millisecond), v.TwoOwners)
-	return errors.Join(violations(p, v), err, s.checkForPanics())
+	return errors.Join(s.checkVerdict(v), err, s.checkForPanics())
 }

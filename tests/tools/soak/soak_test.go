@@ -9,33 +9,55 @@ import (
 )
 
 func TestViolations(t *testing.T) {
-	const listening, brief = 3 * advertInterval, time.Millisecond
+	const brief = time.Millisecond
 	tests := []struct {
-		name    string
-		fault   string
-		verdict lab.Verdict
-		want    error
+		name          string
+		verdict       lab.Verdict
+		allowTakeover bool
+		want          error
 	}{
-		{"outage", "kill", lab.Verdict{Outage: listening}, nil},
-		{"takeover while a node listens", "pull", lab.Verdict{Outage: listening, KeepalivedActive: true}, nil},
-		{"takeover without a loss of carrier", "kill", lab.Verdict{Outage: listening, KeepalivedActive: true}, errViolation},
-		{"takeover after a short outage", "pull", lab.Verdict{Outage: time.Second, KeepalivedActive: true}, errViolation},
-		{"two owners without a takeover", "pull", lab.Verdict{Outage: listening, TwoOwners: brief}, errViolation},
-		{"preemption", "pull", lab.Verdict{Outage: listening, KeepalivedActive: true, TwoOwners: brief}, nil},
+		{"outage", lab.Verdict{Outage: time.Minute}, false, nil},
+		{"allowed takeover", lab.Verdict{KeepalivedActive: true}, true, nil},
+		{"unexplained takeover", lab.Verdict{KeepalivedActive: true}, false, errViolation},
+		{"two owners without a takeover", lab.Verdict{TwoOwners: brief}, true, errViolation},
+		{"preemption", lab.Verdict{KeepalivedActive: true, TwoOwners: brief}, true, nil},
+		{"keepalived misses an advert", lab.Verdict{KeepalivedActive: true, TwoOwners: advertInterval}, true, errViolation},
 		{
-			"keepalived misses an advert", "pull",
-			lab.Verdict{Outage: listening, KeepalivedActive: true, TwoOwners: advertInterval}, errViolation,
-		},
-		{
-			"two nodes after a takeover", "pull",
-			lab.Verdict{Outage: listening, KeepalivedActive: true, TwoOwners: brief, TwoNodes: brief}, errViolation,
+			"two nodes after a takeover",
+			lab.Verdict{KeepalivedActive: true, TwoOwners: brief, TwoNodes: brief}, true, errViolation,
 		},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			p := phase{Kind: chaos, Steps: []step{{Fault: tt.fault}}}
-			if err := violations(p, tt.verdict); !errors.Is(err, tt.want) {
+			if err := violations(tt.verdict, tt.allowTakeover); !errors.Is(err, tt.want) {
 				t.Errorf("violations() = %v, want %v", err, tt.want)
+			}
+		})
+	}
+}
+
+func TestExplainsTakeover(t *testing.T) {
+	seconds := func(from, to time.Duration) lab.Span {
+		var start lab.Instant
+		return lab.Span{From: start.Add(from * time.Second), To: start.Add(to * time.Second)}
+	}
+	tests := []struct {
+		name   string
+		outage lab.Span
+		losses []lab.Span
+		want   bool
+	}{
+		{"loss during the outage", seconds(10, 40), []lab.Span{seconds(1, 2), seconds(11, 12)}, true},
+		{"loss that lasts into the outage", seconds(10, 40), []lab.Span{seconds(8, 12)}, true},
+		{"no loss", seconds(10, 40), nil, false},
+		{"loss before the outage", seconds(10, 40), []lab.Span{seconds(1, 2)}, false},
+		{"loss after the outage", seconds(10, 40), []lab.Span{seconds(41, 42)}, false},
+		{"short outage", seconds(10, 13), []lab.Span{seconds(11, 12)}, false},
+	}
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			if got := explainsTakeover(tt.outage, tt.losses); got != tt.want {
+				t.Errorf("explainsTakeover(%v, %v) = %v, want %v", tt.outage, tt.losses, got, tt.want)
 			}
 		})
 	}

@@ -24,7 +24,7 @@ func (p phase) String() string {
 // runChaos starts each step of a phase at its scheduled time, and returns when all are undone.
 func (s *soak) runChaos(ctx context.Context, p phase) error {
 	s.stats.phaseFaults = 0
-	s.faultSpans = nil
+	s.clearFaultSpans()
 	began := lab.Now()
 	var load *lab.CPULoad
 	if p.Busy {
@@ -83,7 +83,7 @@ func (s *soak) runStep(ctx context.Context, number int, st step) error {
 	defer s.unclaim(layerClaim)
 
 	began := lab.Now()
-	defer func() { s.addFaultSpan(lab.Span{From: began, To: lab.Now()}) }()
+	defer func() { s.addFaultSpan(st, lab.Span{From: began, To: lab.Now()}) }()
 	log("do", nil)
 	undo, err := s.inject(ctx, f, &lab.Injection{Cluster: s.cluster, Node: node, Peer: peer})
 	switch {
@@ -151,10 +151,21 @@ func (s *soak) unclaim(c claim) {
 	delete(s.claims, c)
 }
 
-func (s *soak) addFaultSpan(sp lab.Span) {
+// addFaultSpan records when the fault of a step was active.
+func (s *soak) addFaultSpan(st step, sp lab.Span) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.faultSpans = append(s.faultSpans, sp)
+	if st.dropsCarrier() {
+		s.carrierLosses = append(s.carrierLosses, sp)
+	}
+}
+
+func (s *soak) clearFaultSpans() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.faultSpans = nil
+	s.carrierLosses = nil
 }
 
 // runStarved applies CPU starvation without any fault, and checks that no owner changes.
