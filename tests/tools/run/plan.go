@@ -181,8 +181,9 @@ func searchSteps() []step {
 		"./tests/sim", "./tests/sim/crowd", "./tests/sim/raftmodel", "./tests/sim/mutants", bubblePackage,
 	}
 	return []step{
-		{name: "seeds", niced: true, packages: simulators},
 		{name: "models", niced: true, packages: []string{"./tests/sim/model"}},
+		// This step ends last, and keeps all CPUs busy until then.
+		{name: "seeds", niced: true, packages: simulators},
 	}
 }
 
