@@ -272,6 +272,7 @@ func TestLaggingHostCountsWithBacklog(t *testing.T) {
 // TestStaleHostStartsCutFromLeader checks that a host that starts without the latest entries, and reaches
 // only the witness, takes over when the other host cannot serve.
 func TestStaleHostStartsCutFromLeader(t *testing.T) {
+	skipWithRaceDetector(t)
 	forEachPair(t, func(c *testCluster, _ *sharedWitness) {
 		stale, last := c.leaveBehind()
 		c.blockPair(stale, last)

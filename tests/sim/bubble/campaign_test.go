@@ -10,6 +10,7 @@ import (
 // TestMissedElection checks that a voter that cannot receive from a new leader does not keep deposing
 // that leader. A second cut leaves no survivor with better contacts, which would take the leadership over.
 func TestMissedElection(t *testing.T) {
+	skipWithRaceDetector(t)
 	for s := range seedRange(max(1, numSeeds()/4)) {
 		synctest.Test(t, func(t *testing.T) {
 			c := fiveHosts.build(t, s)

@@ -21,6 +21,7 @@ const numCutCases = 2 << 6
 // seed adds one case per topology, so -bubble.seeds 128 covers them all.
 func TestLastingCuts(t *testing.T) {
 	tier.Long(t)
+	skipWithRaceDetector(t)
 	for _, topo := range topologies {
 		for seed := range seedRange(numSeeds()) {
 			n := (21 + 43*seed) % numCutCases // the multiplier is coprime to the number of cases

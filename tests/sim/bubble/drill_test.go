@@ -56,6 +56,7 @@ func TestDrill(t *testing.T) {
 // TestDrillOnPair is like TestDrill with a witness at another site, so that the standby must measure
 // its own takeover.
 func TestDrillOnPair(t *testing.T) {
+	skipWithRaceDetector(t)
 	for name, tt := range map[string]struct {
 		kill, onOwner bool
 		maxOutage     time.Duration

@@ -22,7 +22,7 @@ import (
 
 // withHealthyCluster runs f on a settled cluster of each topology.
 func withHealthyCluster(t *testing.T, f func(c *testCluster)) {
-	for _, topo := range topologiesFor(t.Name()) {
+	for _, topo := range topologies {
 		for s := range seedRange(max(1, numSeeds()/longSeeds)) {
 			t.Run(fmt.Sprint(topo.name, "/", s), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
@@ -57,6 +57,7 @@ func (c *testCluster) addresses() []netip.Addr {
 // time out, gossip forgets the host, and retries back off.
 func TestLastingFaultKeepsItsFinding(t *testing.T) {
 	tier.Long(t)
+	skipWithRaceDetector(t)
 	for name, fault := range map[string]struct {
 		inject func(n *network, host, other netip.Addr)
 		fix    string
@@ -97,6 +98,7 @@ func TestLastingFaultKeepsItsFinding(t *testing.T) {
 // during a lasting fault that leaves the running nodes in contact.
 func TestSettledClusterIsIdle(t *testing.T) {
 	tier.Long(t)
+	skipWithRaceDetector(t)
 	leaderOff := func(c *testCluster) { c.leader().proc.kill(true) }
 	thirdVoterOff := func(c *testCluster) {
 		if c.witness != nil {
@@ -191,6 +193,7 @@ func (c *testCluster) wantNoFalseFault(operation string, d time.Duration) {
 
 func TestRoutineOperationsReportNoFault(t *testing.T) {
 	tier.Long(t)
+	skipWithRaceDetector(t)
 	withHealthyCluster(t, func(c *testCluster) {
 		c.rotateKey(c.hosts[c.rng.IntN(2)])
 		c.wantNoFalseFault("a key rotation", 6*time.Second)

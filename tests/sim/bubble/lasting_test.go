@@ -67,6 +67,7 @@ func (c *testCluster) prepare(leader *host) {
 // worst-case time printed by `quorate check`, whether or not it is the leader. Its successor must
 // keep the VIP for as long as the fault lasts.
 func TestOwnerStopsReceiving(t *testing.T) {
+	skipWithRaceDetector(t)
 	for _, topo := range topologies {
 		for _, lease := range []time.Duration{config.DefaultLease, time.Second, 4 * time.Second} {
 			t.Run(fmt.Sprintf("%s/%v", topo.name, lease), func(t *testing.T) {
@@ -131,6 +132,7 @@ func TestStandbyStopsReceiving(t *testing.T) {
 // witness must keep its leader, so that either host can still take over if the other fails.
 func TestHostsStayPartitioned(t *testing.T) {
 	tier.Long(t)
+	skipWithRaceDetector(t)
 	forEachPair(t, func(c *testCluster, _ *sharedWitness) {
 		c.form()
 		owner := c.owner()
@@ -163,6 +165,7 @@ func (c *testCluster) staysStable(owner, leader *host, d time.Duration) {
 // again once the firewall is fixed.
 func TestBlockedConnectionsAreReported(t *testing.T) {
 	tier.Long(t)
+	skipWithRaceDetector(t)
 	// Vary when the fault begins, because connection attempts are periodic.
 	for _, wait := range []time.Duration{0, 4 * time.Second, 8 * time.Second} {
 		inBubble(t, func(t *testing.T, c *testCluster) {

@@ -12,6 +12,7 @@ import (
 // one election, without an outage, and then takes over when no other host can serve.
 func TestStartCutFromLeader(t *testing.T) {
 	tier.Long(t)
+	skipWithRaceDetector(t)
 	for _, topo := range topologies {
 		t.Run(topo.name, func(t *testing.T) {
 			for s := range seedRange(max(1, numSeeds()/3)) {

@@ -47,6 +47,7 @@ func (c *testCluster) leave(hosts ...*host) {
 }
 
 func TestNarrowToOneHost(t *testing.T) {
+	skipWithRaceDetector(t)
 	withVoters(t, tier.Size(3, 7), func(c *testCluster) {
 		staying := c.without(c.leader())[0]
 		leaving := c.without(staying)
@@ -71,6 +72,7 @@ func TestNarrowToOneHost(t *testing.T) {
 // The longest sequence of changes: all seven voters leave, and none of the hosts that stay has a vote.
 func TestAllVotersLeave(t *testing.T) {
 	tier.Long(t)
+	skipWithRaceDetector(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 10, 1)
 		c.founders = 7

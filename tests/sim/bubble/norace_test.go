@@ -2,6 +2,8 @@
 
 package bubble
 
+import "testing"
+
 const longSeeds = 10
 
-func topologiesFor(string) []topology { return topologies }
+func skipWithRaceDetector(*testing.T) {}

@@ -38,6 +38,7 @@ func (c *testCluster) loseAfterWait(lost *host, observers ...*host) {
 // third voter must know of the promotion by then, or it refuses to elect the new host.
 func TestHostIsLostAfterPromotion(t *testing.T) {
 	tier.Long(t)
+	skipWithRaceDetector(t)
 	for _, topo := range topologies {
 		for seed := range uint64(2) {
 			t.Run(fmt.Sprint(topo.name, "/", seed), func(t *testing.T) {

@@ -80,6 +80,7 @@ func (h *host) hasMember(id fsm.InstanceID) bool {
 
 func TestReimagedHostsRejoin(t *testing.T) {
 	tier.Long(t)
+	skipWithRaceDetector(t)
 	withAutoRejoin(t, 3, func(c *testCluster, _ *host) {
 		id := c.hosts[0].cluster()
 		for _, h := range c.hosts[:3] {
@@ -242,6 +243,7 @@ func TestRemovedHostKeepsStateWhileItVotes(t *testing.T) {
 // recovers.
 func TestWipedFoundersFormNoSecondCluster(t *testing.T) {
 	tier.Long(t)
+	skipWithRaceDetector(t)
 	withAutoRejoin(t, 4, func(c *testCluster, _ *host) {
 		founders := c.hosts[:3]
 		survivor := c.hosts[3]

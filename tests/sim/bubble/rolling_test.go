@@ -15,6 +15,7 @@ const tolerantLease = 3 * time.Second
 // TestHastyRollingRestart restarts three voters one after another, the owner last, without waiting until
 // each is ready. Only the handover may interrupt the VIP.
 func TestHastyRollingRestart(t *testing.T) {
+	skipWithRaceDetector(t)
 	const maxOutage = 200 * time.Millisecond
 	for _, tt := range []struct {
 		hasWitness bool

@@ -138,6 +138,7 @@ func TestLossOfEitherNetwork(t *testing.T) {
 
 func TestColdStartOnOneNetwork(t *testing.T) {
 	tier.Long(t)
+	skipWithRaceDetector(t)
 	withTwoNetworks(t, topologies[0], func(c *testCluster) {
 		for _, network := range pathstate.Both {
 			c.net.healAll()

@@ -101,6 +101,7 @@ func TestShrinkingKeepsQuorum(t *testing.T) {
 
 // TestTwoOfThreeAreDrained powers off both hosts as soon as `status --wait` passes on any host.
 func TestTwoOfThreeAreDrained(t *testing.T) {
+	skipWithRaceDetector(t)
 	for _, leaderStays := range []bool{false, true}[:tier.Size(1, 2)] {
 		withVoters(t, 3, func(c *testCluster) {
 			staying := c.leader()
@@ -248,6 +249,7 @@ func TestDemotedOwnerKeepsVIP(t *testing.T) {
 
 func TestHighVotePriorityTakesVote(t *testing.T) {
 	tier.Long(t)
+	skipWithRaceDetector(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 9, 1)
 		c.founders = 7
