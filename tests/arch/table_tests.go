@@ -158,6 +158,11 @@ var testPackages = []packageSpec{
 		purpose: "measurement of how much of a file a process has locked in memory",
 	},
 	{
+		path:    "tests/testutil/releases",
+		layer:   layerTests,
+		purpose: "the commits that count as released",
+	},
+	{
 		path:    "tests/testutil/samples",
 		layer:   layerTests,
 		purpose: "test data stored in txtar archives",

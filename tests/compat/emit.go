@@ -171,6 +171,9 @@ func datagrams(level uint8) (out [][]byte) {
 		renewal.Groups[0].Service = election.ServiceStopping
 		renewal.Groups[0].Checks = election.CheckReport{Trend: 1, Subject: 2, OtherRole: true}
 	}
+	if level > 10 {
+		renewal.Raft.SyncTime = 12 * time.Millisecond
+	}
 	out = election.AppendRenewal(out, renewal)
 	out = election.AppendAnswer(out, answer)
 	return election.AppendRelease(out, release)

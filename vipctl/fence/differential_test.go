@@ -14,8 +14,8 @@ import (
 	"github.com/quorate/quorate/vipctl/internal/netfilter"
 )
 
-// lastRelease names the newest object file in testdata. Releases d55a7e5c and de8baebf have the
-// same object.
+// lastRelease names the newest object file in testdata. Releases d55a7e5c, de8baebf and 652d8874
+// have the same object.
 const lastRelease = "f0b6f2b9"
 
 // TestSameBehaviorAsRelease runs the current programs and those of the last release on the same

@@ -13,11 +13,12 @@ import (
 
 	"github.com/quorate/quorate/tests/testutil/manual"
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/releases"
 	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // lastRelease is the commit whose package the tests upgrade from.
-const lastRelease = "de8baebf"
+var lastRelease = releases.Last().Commit
 
 // sandboxedRelease is the last commit whose quorate.service has the sandbox built in.
 const sandboxedRelease = "d55a7e5c"

@@ -11,6 +11,7 @@ import (
 	"github.com/quorate/quorate/tests/e2e/lab"
 	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/releases"
 	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
@@ -99,7 +100,7 @@ func TestHostsRealServer(t *testing.T) {
 func TestHostsRealServerUpgrade(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	old := buildRelease(t, releases[0].commit)
+	old := buildRelease(t, releases.All[0].Commit)
 	c := newCluster(t, lab.ClusterOptions{})
 	current := c.Nodes[0].Binary
 	for _, n := range c.Nodes {

@@ -18,6 +18,7 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/tests/e2e/lab"
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/releases"
 	"github.com/quorate/quorate/tests/testutil/tier"
 	"github.com/quorate/quorate/vipctl"
 )
@@ -26,8 +27,8 @@ var record = flag.String("record", "",
 	"make TestStored build the release at this `commit` and record its data directories and JSON output")
 
 // fixturePath returns the path of a file that was recorded from the release.
-func (r release) fixturePath(file string) string {
-	return filepath.Join("../../compat/testdata", r.commit, file)
+func fixturePath(r releases.Release, file string) string {
+	return filepath.Join("../../compat/testdata", r.Commit, file)
 }
 
 // recordedCommands lists the commands whose JSON output is recorded, by file name.
@@ -44,10 +45,10 @@ var recordedCommands = map[string][]string{
 func TestStored(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	for _, r := range releases {
-		t.Run(r.commit, func(t *testing.T) {
+	for _, r := range releases.All {
+		t.Run(r.Commit, func(t *testing.T) {
 			t.Parallel()
-			if *record == r.commit {
+			if *record == r.Commit {
 				recordStored(t, r)
 			}
 			startStored(t, r)
@@ -55,10 +56,10 @@ func TestStored(t *testing.T) {
 	}
 }
 
-func startStored(t *testing.T, r release) {
+func startStored(t *testing.T, r releases.Release) {
 	t.Helper()
 	c := newCluster(t, lab.ClusterOptions{ProbeInterval: slowProbes, IPv6: true})
-	untar(t, r.fixturePath("data.tar.gz"), c.Lab.Dir())
+	untar(t, fixturePath(r, "data.tar.gz"), c.Lab.Dir())
 	for _, n := range c.Nodes {
 		must.Do(t, n.Start())
 	}
@@ -74,13 +75,13 @@ func startStored(t *testing.T, r release) {
 	causePause(t, c, standby)
 	for name, args := range recordedCommands {
 		var recorded any
-		must.Do(t, json.Unmarshal(must.Get(os.ReadFile(r.fixturePath(name+".json")))(t), &recorded))
+		must.Do(t, json.Unmarshal(must.Get(os.ReadFile(fixturePath(r, name+".json")))(t), &recorded))
 		waitForFields(t, standby, args, recorded)
 	}
 	var before, after struct {
 		ClusterID string `json:"cluster_id"`
 	}
-	b := must.Get(os.ReadFile(r.fixturePath("status.json")))(t)
+	b := must.Get(os.ReadFile(fixturePath(r, "status.json")))(t)
 	must.Do(t, json.Unmarshal(b, &before))
 	getStatus(t, c.Nodes[1], &after)
 	if after.ClusterID != before.ClusterID || after.ClusterID == "" {
@@ -171,17 +172,17 @@ func missingFields(was, is any, path string) (out []string) {
 
 // recordStored runs a cluster of the release for long enough to compact its Raft log, and saves its
 // data directories and JSON output as fixtures.
-func recordStored(t *testing.T, r release) {
+func recordStored(t *testing.T, r releases.Release) {
 	t.Helper()
-	old := buildRelease(t, r.commit)
+	old := buildRelease(t, r.Commit)
 	c := newCluster(t, lab.ClusterOptions{IPv6: true, Lease: lab.DefaultLease})
 	for _, n := range c.Nodes {
 		n.Binary = old
 		must.Do(t, n.Start())
 	}
 	waitHealthy(t, c)
-	if r.level > 0 {
-		waitForLevel(t, c, r.level)
+	if r.Level > 0 {
+		waitForLevel(t, c, r.Level)
 	}
 	const entries = 1100 // more than the number after which Raft compacts its log
 	for range entries / 2 {
@@ -193,9 +194,9 @@ func recordStored(t *testing.T, r release) {
 	waitHealthy(t, c)
 	for name, args := range recordedCommands {
 		out := must.Get(lab.RunCLI(t.Context(), old, append(args, "--json", "--socket", c.Nodes[0].Socket)...))(t)
-		must.Do(t, os.WriteFile(r.fixturePath(name+".json"), out, 0o644))
+		must.Do(t, os.WriteFile(fixturePath(r, name+".json"), out, 0o644))
 	}
-	args := []string{"-C", c.Lab.Dir(), "-czf", r.fixturePath("data.tar.gz")}
+	args := []string{"-C", c.Lab.Dir(), "-czf", fixturePath(r, "data.tar.gz")}
 	for _, n := range c.Nodes {
 		must.Do(t, n.Process().Stop(20*time.Second))
 		args = append(args, n.Name)

@@ -16,20 +16,9 @@ import (
 	"github.com/quorate/quorate/tests/e2e/lab"
 	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/releases"
 	"github.com/quorate/quorate/tests/testutil/tier"
 )
-
-// A release is a commit that counts as released. Every later version must understand its stored
-// data and its messages.
-type release struct {
-	commit string
-	level  uint8 // the cluster format version that its nodes reach
-}
-
-var releases = []release{
-	{"8e083f1", 0}, {"add7414", 1}, {"1c6c6ae", 4}, {"52ef589", 5}, {"004fe3d9", 6}, {"9e9ceb67", 7}, {"f0b6f2b9", 8},
-	{"d55a7e5c", 9}, {"de8baebf", 10},
-}
 
 // releaseBuilds maps each commit to a function that builds it once.
 var releaseBuilds sync.Map
@@ -55,17 +44,17 @@ func buildRelease(t *testing.T, commit string) string {
 func TestUpgrade(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	for _, r := range releases {
-		t.Run(r.commit, func(t *testing.T) {
+	for _, r := range releases.All {
+		t.Run(r.Commit, func(t *testing.T) {
 			t.Parallel()
 			upgrade(t, r)
 		})
 	}
 }
 
-func upgrade(t *testing.T, r release) {
+func upgrade(t *testing.T, r releases.Release) {
 	t.Helper()
-	old := buildRelease(t, r.commit)
+	old := buildRelease(t, r.Commit)
 	c := newCluster(t, lab.ClusterOptions{IPv6: true, Lease: lab.DefaultLease, Keepalived: true})
 	current := c.Nodes[0].Binary
 	for _, n := range c.Nodes {
@@ -73,8 +62,8 @@ func upgrade(t *testing.T, r release) {
 		must.Do(t, n.Start())
 	}
 	waitHealthy(t, c)
-	if r.level > 0 {
-		waitForLevel(t, c, r.level)
+	if r.Level > 0 {
+		waitForLevel(t, c, r.Level)
 	}
 	replace := func(n *lab.Node, binary string) {
 		t.Helper()
@@ -126,15 +115,15 @@ func upgrade(t *testing.T, r release) {
 	exercise()
 	replace(c.Nodes[1], old)
 	replace(c.Nodes[1], current)
-	want := fmt.Sprintf("level %d, rising to %d once", r.level, fsm.Level)
-	if out := mustCLI(t, c, c.Nodes[0], "members"); r.level < fsm.Level && !strings.Contains(out, want) {
+	want := fmt.Sprintf("level %d, rising to %d once", r.Level, fsm.Level)
+	if out := mustCLI(t, c, c.Nodes[0], "members"); r.Level < fsm.Level && !strings.Contains(out, want) {
 		t.Errorf("with one node not upgraded, quorate members printed:\n%s\nwant it to contain %q", out, want)
 	}
 	replace(c.Nodes[2], current)
 	exercise()
 	waitForLevel(t, c, fsm.Level)
 	exercise()
-	if r.level == fsm.Level {
+	if r.Level == fsm.Level {
 		return
 	}
 
