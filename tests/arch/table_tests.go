@@ -108,6 +108,11 @@ var testPackages = []packageSpec{
 		purpose: "an abstract model of Raft for the simulator",
 	},
 	{
+		path:    "tests/sim/recorded",
+		layer:   layerTests,
+		purpose: "the file of seeds that detect a mutant or that once failed",
+	},
+	{
 		path:    "tests/testutil/background",
 		layer:   layerTests,
 		purpose: "execution of a component in a goroutine for the duration of a test",
@@ -153,14 +158,14 @@ var testPackages = []packageSpec{
 		purpose: "port reservations for tests that restart listeners",
 	},
 	{
-		path:    "tests/testutil/resident",
-		layer:   layerTests,
-		purpose: "measurement of how much of a file a process has locked in memory",
-	},
-	{
 		path:    "tests/testutil/releases",
 		layer:   layerTests,
 		purpose: "the commits that count as released",
+	},
+	{
+		path:    "tests/testutil/resident",
+		layer:   layerTests,
+		purpose: "measurement of how much of a file a process has locked in memory",
 	},
 	{
 		path:    "tests/testutil/samples",

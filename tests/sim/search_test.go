@@ -4,16 +4,16 @@ import (
 	"cmp"
 	"flag"
 	"fmt"
-	"os"
 	"runtime"
 	"runtime/debug"
-	"strings"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/quorate/quorate/tests/sim/misses"
+	"github.com/quorate/quorate/tests/sim/recorded"
 	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/tests/testutil/tier"
 )
@@ -30,6 +30,7 @@ var (
 	chaosFirst  = flag.Uint64("first", 0, "seed of the first run")
 	chaosSeed   = flag.Int64("seed", -1, "run only this seed, and print its trace")
 	allowMisses = flag.Bool("allow-misses", false, "tolerate misses in a few runs of each test, as make seeds does")
+	regressions = flag.Bool("regressions", false, "with -seeds, also run the recorded seeds that once failed")
 )
 
 // numSeeds returns the number of runs of TestChaos.
@@ -83,8 +84,10 @@ func runSeeds(t *testing.T, first uint64, runs int, allowMisses bool, run func(s
 	for i := range seeds {
 		seeds[i] = first + uint64(i)
 	}
-	if *chaosSeeds == 0 {
-		seeds = append(seeds, recordedSeeds(t, uint64(runs))...)
+	for _, seed := range recordedSeeds(t) {
+		if !slices.Contains(seeds, seed) {
+			seeds = append(seeds, seed)
+		}
 	}
 	reportRuns(t, runInParallel(t, seeds, run), allowMisses)
 }
@@ -155,18 +158,17 @@ func replayAll() string {
 }
 
 // recordedSeeds returns the seeds that a test runs in addition to its usual ones: those that detect
-// a mutant and, in the long tier, those that have failed before.
-func recordedSeeds(t *testing.T, usual uint64) (seeds []uint64) {
-	text := must.Get(os.ReadFile("mutants/testdata/seeds.txt"))(t)
-	for line := range strings.Lines(string(text)) {
-		var rule, test string
-		var seed uint64
-		if _, err := fmt.Sscan(line, &rule, &seed, &test); err != nil {
-			t.Fatal(err)
+// a mutant and, in the long tier, those that have failed before. The flag -seeds drops both kinds,
+// and -regressions restores the second.
+func recordedSeeds(t *testing.T) (seeds []uint64) {
+	isDefault := *chaosSeeds == 0
+	for _, r := range must.Get(recorded.Read(recorded.File))(t) {
+		wanted := isDefault
+		if r.IsRegression() {
+			wanted = *regressions || isDefault && tier.IsLong()
 		}
-		isInTier := rule != "failed" || tier.IsLong()
-		if test == t.Name() && seed >= usual && isInTier {
-			seeds = append(seeds, seed)
+		if wanted && r.Test == t.Name() {
+			seeds = append(seeds, r.Seed)
 		}
 	}
 	return seeds

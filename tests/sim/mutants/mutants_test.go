@@ -18,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate/quorate/tests/sim/recorded"
 	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/tests/testutil/testbin"
 	"github.com/quorate/quorate/tests/testutil/tier"
@@ -31,7 +32,7 @@ var (
 )
 
 const (
-	seedsFile = "testdata/seeds.txt"
+	seedsFile = "../" + recorded.File
 	// runsPerProcess is the number of seeds that one test process runs. It runs all of them, even
 	// if the first one detects the mutant.
 	runsPerProcess = 50
@@ -124,7 +125,7 @@ type mutantRunner struct {
 	mu          sync.Mutex
 	built       map[string]func() (string, error) // by package
 	seeds       map[string]uint64                 // by rule
-	failedLines []string                          // lines of seedsFile that start with failedMarker
+	regressions []recorded.Run                    // the lines of seedsFile that belong to no mutant
 }
 
 func newMutantRunner(t *testing.T, root string) *mutantRunner {
@@ -329,36 +330,25 @@ func (r *mutantRunner) passes(t *testing.T, d detector, seed uint64, disabled ..
 	return passed
 }
 
-// failedMarker replaces the rule id on a line of seedsFile that records a past failure. The tests
-// in tests/sim repeat that seed as a regression test.
-const failedMarker = "failed"
-
 func (r *mutantRunner) readSeeds(t *testing.T) {
 	t.Helper()
-	text := must.Get(os.ReadFile(seedsFile))(t)
-	for line := range strings.Lines(string(text)) {
-		var rule, test string
-		var seed uint64
-		if _, err := fmt.Sscan(line, &rule, &seed, &test); err != nil {
-			t.Fatalf("%s: cannot parse the line %q, want \"RULE SEED TEST\": %v", seedsFile, line, err)
-		}
-		if rule == failedMarker {
-			r.failedLines = append(r.failedLines, line)
+	for _, run := range must.Get(recorded.Read(seedsFile))(t) {
+		if run.IsRegression() {
+			r.regressions = append(r.regressions, run)
 		} else if *mutantsFrom != "full" {
-			r.seeds[rule] = seed
+			r.seeds[run.Rule] = run.Seed
 		}
 	}
 }
 
 func (r *mutantRunner) writeSeeds(t *testing.T) {
 	t.Helper()
-	lines := r.failedLines
+	runs := r.regressions
 	for _, m := range mutants {
 		if d := m.detector(); d.seedsFlag != "" {
 			test, _, _ := strings.Cut(d.test, "/")
-			lines = append(lines, fmt.Sprintf("%s %d %s\n", m.rule, r.seeds[m.rule], test))
+			runs = append(runs, recorded.Run{Rule: m.rule, Seed: r.seeds[m.rule], Test: test})
 		}
 	}
-	slices.Sort(lines)
-	must.Do(t, os.WriteFile(seedsFile, []byte(strings.Join(lines, "")), 0o644))
+	must.Do(t, recorded.Write(seedsFile, runs))
 }
