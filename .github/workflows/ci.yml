@@ -20,21 +20,23 @@ concurrency:
 
 # When release.yml calls this workflow, the event is the push of the tag, so all jobs but seeds run.
 jobs:
-  test:
-    name: make test
+  gate:
+    name: make test gate
     if: github.event_name != 'schedule'
     runs-on: ubuntu-24.04
-    timeout-minutes: 30
+    timeout-minutes: 45
     steps:
       - uses: actions/checkout@v6
         with:
+          # The upgrade test builds the last release, which a shallow clone lacks.
+          fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/setup-go
       # The tests create network namespaces and load BPF programs, which requires root.
       - uses: ./.github/actions/sudo-make
         with:
-          args: test
-          logs: logs-test
+          args: test build gate
+          logs: logs-gate
 
   unprivileged:
     name: go test without root
@@ -52,7 +54,7 @@ jobs:
 
   test-all:
     name: make test-all SUITE=${{ matrix.suite }}
-    if: github.event_name != 'schedule'
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' || github.ref_type == 'tag'
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     strategy:

@@ -3,6 +3,7 @@
 // The short tier is what `make test` and a plain `go test ./...` run. The long tier adds the
 // end-to-end tests, the slowest cases of each package and more seeds for the searches. It is
 // selected by the environment variable QUORATE_LONG_TESTS=1, which `make test-all` sets.
+// `make gate` sets it too, for a fixed selection of tests.
 package tier
 
 import (

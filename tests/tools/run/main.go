@@ -1,6 +1,6 @@
 // Command run runs the project's tests and prints a summary: the slowest tests, the skipped ones,
 // the retries, the misses, and each failure with the command that repeats it. It implements make test,
-// make test-all, make resume, make changed and make seeds.
+// make gate, make test-all, make resume, make changed and make seeds.
 package main
 
 import (
@@ -20,6 +20,7 @@ import (
 
 // options holds the command-line flags.
 type options struct {
+	gate   bool
 	all    bool
 	suite  string
 	resume bool
@@ -31,6 +32,7 @@ type options struct {
 
 func main() {
 	var opt options
+	flag.BoolVar(&opt.gate, "gate", false, "run the gate instead of the short tier")
 	flag.BoolVar(&opt.all, "all", false, "run lint and the long tier instead of the short tier")
 	flag.StringVar(&opt.suite, "suite", "", "with -all, run only this suite: "+strings.Join(suites, ", "))
 	flag.BoolVar(&opt.resume, "resume", false, "with -all, run only what has not passed in the last run")
@@ -69,6 +71,8 @@ func run(opt options) (ok bool, err error) {
 		err = r.testChanged(opt.since, packages)
 	case opt.seeds > 0:
 		r.runPhase(seedsPhase(opt.seeds, opt.first))
+	case opt.gate:
+		err = r.runGate(packages)
 	case opt.all:
 		err = r.runLong(longPlan(packages, opt.runs), opt.resume)
 	default:
@@ -98,6 +102,14 @@ type runner struct {
 	suite  string // if not empty, steps of other suites are left out
 	before passed // what has passed in the run that is being resumed
 	stop   atomic.Bool
+}
+
+func (r *runner) runGate(all []pkg) error {
+	plan, err := gatePlan(all)
+	if err != nil {
+		return err
+	}
+	return r.runPlan(plan)
 }
 
 // runLong is like runPlan, and records its progress for make resume.

@@ -24,6 +24,7 @@ var suites = []string{suiteLint, suiteUnit, suiteSearch, suiteE2E}
 
 const (
 	smokePackage  = "./tests/e2e/smoke"
+	simPackage    = "./tests/sim"
 	bubblePackage = "./tests/sim/bubble"
 )
 
@@ -54,11 +55,11 @@ var unraced = map[string]string{
 
 // shortPlan returns the phases of make test. The cluster of the smoke test has a long lease and
 // mostly waits, so it runs alongside the other packages. The controller is left to make changed and
-// make test-all, because compiling the Kubernetes client takes three minutes of CPU time.
+// make gate, because compiling the Kubernetes client takes three minutes of CPU time.
 func shortPlan(all []pkg) []phase {
 	// go test starts the packages in order. These take longest, and would leave a CPU idle at the end.
 	packages := []string{
-		"./vipctl/fence", "./cmd/quorate", "./tests/sim", bubblePackage,
+		"./vipctl/fence", "./cmd/quorate", simPackage, bubblePackage,
 		"./internal/witness/server", "./vrrpcompat/wire", "./vipctl/kernel",
 	}
 	for _, p := range all {
@@ -140,45 +141,45 @@ func longPlan(all []pkg, runs int) []phase {
 
 var (
 	controllerStep = step{name: "controller", dir: "cmd/quorate-services", packages: []string{"./..."}}
-	lintStep       = step{
-		name:     "lint",
-		niced:    true,
-		tool:     []string{"make", "--no-print-directory"},
-		packages: []string{"lint"},
-	}
+	lintStep       = makeStep("lint", "lint")
 	// prebuildStep fills Go's build cache with the programs that the end-to-end tests build, so
 	// that the compiler does not compete with their daemons. It also builds the image of their hosts.
-	prebuildStep = step{
-		name:     "prebuild",
-		niced:    true,
-		tool:     []string{"make", "--no-print-directory"},
-		packages: []string{"prebuild"},
-	}
+	prebuildStep = makeStep("prebuild", "prebuild")
 )
+
+// makeStep returns a step that runs a target of the Makefile at a low priority.
+func makeStep(name, target string, variables ...string) step {
+	tool := append([]string{"make", "--no-print-directory"}, variables...)
+	return step{name: name, niced: true, tool: tool, packages: []string{target}}
+}
+
+// virtualTimeRaceArgs are the flags for tests in virtual time with the race detector. The detector
+// crashes if two threads fire timers of virtual time at once (golang/go#78156). It finds races on
+// one thread too.
+var virtualTimeRaceArgs = []string{"-cpu", "1", "-parallel", "8"}
+
+// raceSteps returns the steps that run the concurrent packages with the race detector.
+func raceSteps(classes packageClasses) []step {
+	large := slices.Sorted(maps.Keys(unraced))
+	return []step{
+		{name: "bubbles", race: true, args: virtualTimeRaceArgs, skip: large, packages: classes.bubbles},
+		{name: "raced", race: true, args: []string{"-parallel", "8"}, skip: large, packages: classes.raced},
+	}
+}
 
 func unitSteps(classes packageClasses) []step {
 	large := slices.Sorted(maps.Keys(unraced))
 	largePackages := slices.Compact(slices.Sorted(maps.Values(unraced)))
-	return []step{
-		// The race detector crashes if two threads fire timers of virtual time at once
-		// (golang/go#78156). It finds races on one thread too.
-		{
-			name:     "bubbles",
-			race:     true,
-			args:     []string{"-cpu", "1", "-parallel", "8"},
-			skip:     large,
-			packages: classes.bubbles,
-		},
-		{name: "raced", race: true, args: []string{"-parallel", "8"}, skip: large, packages: classes.raced},
-		{name: "unraced", args: []string{"-run", exactly(large)}, packages: largePackages},
-		{name: "plain", packages: classes.plain},
-		{name: "manifests", dir: "tests/e2e/manifests", packages: []string{"./..."}},
-	}
+	return append(raceSteps(classes),
+		step{name: "unraced", args: []string{"-run", exactly(large...)}, packages: largePackages},
+		step{name: "plain", packages: classes.plain},
+		step{name: "manifests", dir: "tests/e2e/manifests", packages: []string{"./..."}},
+	)
 }
 
 func searchSteps() []step {
 	simulators := []string{
-		"./tests/sim", "./tests/sim/crowd", "./tests/sim/raftmodel", "./tests/sim/mutants", bubblePackage,
+		simPackage, "./tests/sim/crowd", "./tests/sim/raftmodel", "./tests/sim/mutants", bubblePackage,
 	}
 	return []step{
 		{name: "models", niced: true, packages: []string{"./tests/sim/model"}},
@@ -197,7 +198,7 @@ func seedsPhase(n, first uint64) phase {
 	search := func(pkg string, flags ...string) step {
 		return step{name: path.Base(pkg), long: true, args: []string{"-timeout", "0"}, packages: []string{pkg}, flags: flags}
 	}
-	sim := search("./tests/sim", "-seeds", fmt.Sprint(n), "-first", from, "-allow-misses")
+	sim := search(simPackage, "-seeds", fmt.Sprint(n), "-first", from, "-allow-misses")
 	bubble := search(bubblePackage, "-bubble.seeds", few, "-bubble.first", from, "-allow-misses")
 	crowd := search("./tests/sim/crowd", "-seeds", few, "-first", from)
 	crowd.args = append(crowd.args, "-run", "Chaos|Overload")

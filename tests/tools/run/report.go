@@ -69,6 +69,7 @@ type packageRun struct {
 	output  []outputLine
 	open    map[string]bool // unfinished tests: true if running, false if paused
 	failed  map[string]bool
+	started map[string]bool
 	timings []timing
 	cached  bool
 }
@@ -94,7 +95,7 @@ func (r *report) read(s step, from io.Reader) (failed bool) {
 		}
 		p := all[e.Package]
 		if p == nil {
-			p = &packageRun{open: map[string]bool{}, failed: map[string]bool{}}
+			p = &packageRun{open: map[string]bool{}, failed: map[string]bool{}, started: map[string]bool{}}
 			all[e.Package] = p
 		}
 		r.handleEvent(s, relative(e.Package, s.dir), p, e)
@@ -107,6 +108,7 @@ func (r *report) handleEvent(s step, pkg string, p *packageRun, e event) {
 	switch e.Action {
 	case "run", "cont":
 		p.open[e.Test] = true
+		p.started[e.Test] = true
 	case "pause":
 		p.open[e.Test] = false
 	case "attr":
@@ -132,7 +134,7 @@ func (r *report) handleEvent(s step, pkg string, p *packageRun, e event) {
 			p.failed[e.Test] = true
 		}
 		if e.Action == "skip" {
-			r.addNote(&r.skipped, note{name, p.skipReason(e.Test)})
+			r.addSkip(s, pkg, e.Test, note{name, p.skipReason(e.Test)})
 		}
 		if !strings.Contains(e.Test, "/") {
 			r.endTest(s, pkg, p, e.Test, e.Action, took)
@@ -188,6 +190,21 @@ func (p *packageRun) skipReason(test string) string {
 	return "no reason given"
 }
 
+// addSkip records a skipped test. A test that the step lists by name counts as failed instead, so
+// that a missing program or a shallow clone cannot make the gate check less.
+func (r *report) addSkip(s step, pkg, test string, skip note) {
+	if !slices.Contains(s.only, test) {
+		r.addNote(&r.skipped, skip)
+		return
+	}
+	detail := fmt.Sprintf("skipped, but step %s requires it: %s", s.name, skip.reason)
+	r.fail(failure{pkg + " " + test, detail, s.rerunCommand(pkg, test)})
+}
+
+// noSuchTest describes a test that a step lists, but that did not start. go test accepts a pattern
+// that matches nothing.
+const noSuchTest = "did not run; if it was renamed, update tests/tools/run/gate.go or the recorded seeds"
+
 func (r *report) addNote(list *[]note, n note) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -214,6 +231,11 @@ func (r *report) endPackage(s step, pkg string, p *packageRun, failed bool, took
 		}
 	}
 	if !failed {
+		for _, test := range s.only {
+			if !p.started[test] {
+				r.failed = append(r.failed, failure{pkg + " " + test, noSuchTest, s.rerunCommand(pkg, test)})
+			}
+		}
 		return
 	}
 	// A test that is still running at this point has timed out, or the test binary has crashed.

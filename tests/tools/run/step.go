@@ -22,6 +22,7 @@ type step struct {
 	niced    bool     // runs at a low priority, because it does not depend on real time
 	daemons  bool     // starts real daemons, which inherit the environment
 	args     []string // flags of go test
+	only     []string // if not empty, the tests or subtests to run in the only package; each must pass
 	skip     []string // tests to leave out
 	packages []string // relative import paths, such as ./fsm
 	flags    []string // flags of the test binaries
@@ -63,7 +64,10 @@ func (s step) goTest() []string {
 			"-gcflags=crypto/internal/fips140/edwards25519/...=-race=false",
 			"-gcflags=crypto/internal/fips140/mlkem=-race=false")
 	}
-	return append(args, "-skip", exactly(slices.Concat(s.skip, []string{hostKey()})))
+	if len(s.only) > 0 {
+		args = append(args, "-run", exactly(s.only...))
+	}
+	return append(args, "-skip", exactly(slices.Concat(s.skip, []string{hostKey()})...))
 }
 
 // environment returns the variables that are needed to reproduce a result of the step.
@@ -97,17 +101,19 @@ func (s step) rerunCommand(pkg, test string) string {
 	}
 	words = append(words, pkg)
 	if test != "" {
-		var parts []string
-		for _, part := range strings.Split(test, "/") {
-			parts = append(parts, "^"+regexp.QuoteMeta(part)+"$")
-		}
-		words = append(words, "-run", "'"+strings.ReplaceAll(strings.Join(parts, "/"), "'", `'\''`)+"'")
+		words = append(words, "-run", "'"+strings.ReplaceAll(exactly(test), "'", `'\''`)+"'")
 	}
 	return strings.Join(append(words, s.flags...), " ")
 }
 
-// exactly returns the pattern for -run or -skip that matches only the given tests.
-func exactly(tests []string) string { return "^(" + strings.Join(tests, "|") + ")$" }
+// exactly returns the pattern for -run or -skip that matches only the given tests or subtests.
+func exactly(tests ...string) string {
+	var patterns []string
+	for _, test := range tests {
+		patterns = append(patterns, "^"+strings.ReplaceAll(regexp.QuoteMeta(test), "/", "$/^")+"$")
+	}
+	return strings.Join(patterns, "|")
+}
 
 const module = "github.com/quorate/quorate"
 
