@@ -157,19 +157,51 @@ func replayAll() string {
 	return fmt.Sprintf("go test ./tests/sim -v -seeds %d -first %d", numSeeds(), *chaosFirst)
 }
 
-// recordedSeeds returns the seeds that a test runs in addition to its usual ones: those that detect
-// a mutant and, in the long tier, those that have failed before. The flag -seeds drops both kinds,
-// and -regressions restores the second.
+// recordedSeeds returns the seeds that a test runs in addition to its usual ones.
 func recordedSeeds(t *testing.T) (seeds []uint64) {
-	isDefault := *chaosSeeds == 0
 	for _, r := range must.Get(recorded.Read(recorded.File))(t) {
-		wanted := isDefault
-		if r.IsRegression() {
-			wanted = *regressions || isDefault && tier.IsLong()
-		}
-		if wanted && r.Test == t.Name() {
+		if r.Test == t.Name() && isSelected(r) {
 			seeds = append(seeds, r.Seed)
 		}
 	}
 	return seeds
+}
+
+// isSelected reports whether a recorded run is repeated. By default, the runs that detect a mutant
+// are and, in the long tier, those that once failed. The flag -seeds drops both kinds, and
+// -regressions restores the second.
+func isSelected(r recorded.Run) bool {
+	isDefault := *chaosSeeds == 0
+	if r.IsRegression() {
+		return *regressions || isDefault && tier.IsLong()
+	}
+	return isDefault
+}
+
+// TestRecordedSeeds checks which recorded seeds each combination of tier and flags selects. A mistake
+// there would fail no other test. This test changes the flags, so it must not run in parallel.
+func TestRecordedSeeds(t *testing.T) {
+	defer func(seeds int, repeat bool) { *chaosSeeds, *regressions = seeds, repeat }(*chaosSeeds, *regressions)
+	for _, tt := range []struct {
+		target                  string
+		long                    string
+		seeds                   int
+		regressions             bool
+		wantMutants, wantFailed bool
+	}{
+		{target: "test", wantMutants: true},
+		{target: "gate", long: "1", seeds: 48, regressions: true, wantFailed: true},
+		{target: "test-all", long: "1", wantMutants: true, wantFailed: true},
+		{target: "seeds", long: "1", seeds: 20000},
+	} {
+		t.Setenv(tier.EnvVar, tt.long)
+		*chaosSeeds = tt.seeds
+		*regressions = tt.regressions
+		if got := isSelected(recorded.Run{Rule: "some-rule"}); got != tt.wantMutants {
+			t.Errorf("make %s runs the seeds that detect mutants: %t, want %t", tt.target, got, tt.wantMutants)
+		}
+		if got := isSelected(recorded.Run{Rule: "failed"}); got != tt.wantFailed {
+			t.Errorf("make %s runs the seeds that once failed: %t, want %t", tt.target, got, tt.wantFailed)
+		}
+	}
 }

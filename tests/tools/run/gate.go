@@ -51,8 +51,8 @@ func gatePlan(all []pkg) ([]phase, error) {
 }
 
 // gateRaceSteps returns the steps that run the short tests with the race detector. Two packages
-// would take almost half of the time. Of those, the gate leaves out the fence, whose tests mostly
-// load programs into the kernel, and runs only the random faults of the complete nodes.
+// would take as long as all the others together. The gate therefore leaves out vipctl/fence, and runs
+// only three searches with random faults from tests/sim/bubble.
 func gateRaceSteps(classes packageClasses) []step {
 	isTooSlow := func(name string) bool { return name == bubblePackage || name == "./vipctl/fence" }
 	classes.bubbles = slices.DeleteFunc(classes.bubbles, isTooSlow)
@@ -84,8 +84,9 @@ func gateSimulatorSteps() ([]step, error) {
 	if err != nil {
 		return nil, err
 	}
-	// This test judges a median, and skips itself with so few seeds.
-	bubbleTests = slices.DeleteFunc(bubbleTests, func(test string) bool { return test == "TestTakeoverWithRemoteWitness" })
+	// This test judges a median, and skips itself with fewer than ten seeds.
+	needsManySeeds := func(test string) bool { return test == "TestTakeoverWithRemoteWitness" }
+	bubbleTests = slices.DeleteFunc(bubbleTests, needsManySeeds)
 	return []step{
 		{
 			name:     "bubble",
@@ -104,7 +105,13 @@ func gateSimulatorSteps() ([]step, error) {
 			// make test has run at most the first 48 seeds of each search.
 			flags: []string{"-first", "48", "-seeds", "48", "-regressions"},
 		},
-		{name: "mutants", long: true, niced: true, only: []string{"TestMutants"}, packages: []string{"./tests/sim/mutants"}},
+		{
+			name:     "mutants",
+			long:     true,
+			niced:    true,
+			only:     []string{"TestMutants"},
+			packages: []string{"./tests/sim/mutants"},
+		},
 	}, nil
 }
 

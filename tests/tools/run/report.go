@@ -69,7 +69,7 @@ type packageRun struct {
 	output  []outputLine
 	open    map[string]bool // unfinished tests: true if running, false if paused
 	failed  map[string]bool
-	started map[string]bool
+	started map[string]bool // all tests and subtests so far
 	timings []timing
 	cached  bool
 }

@@ -22,7 +22,7 @@ type step struct {
 	niced    bool     // runs at a low priority, because it does not depend on real time
 	daemons  bool     // starts real daemons, which inherit the environment
 	args     []string // flags of go test
-	only     []string // if not empty, the tests or subtests to run in the only package; each must pass
+	only     []string // if not empty, the tests to run in the step's single package; each must pass
 	skip     []string // tests to leave out
 	packages []string // relative import paths, such as ./fsm
 	flags    []string // flags of the test binaries
