@@ -167,9 +167,9 @@ func recordedSeeds(t *testing.T) (seeds []uint64) {
 	return seeds
 }
 
-// isSelected reports whether a recorded run is repeated. By default, the runs that detect a mutant
-// are and, in the long tier, those that once failed. The flag -seeds drops both kinds, and
-// -regressions restores the second.
+// isSelected reports whether the tier and the flags select a recorded run. Both tiers repeat the runs
+// that detect a mutant, and the long tier adds the runs that once failed. The flag -seeds drops all
+// recorded runs, and -regressions adds the failed ones again.
 func isSelected(r recorded.Run) bool {
 	isDefault := *chaosSeeds == 0
 	if r.IsRegression() {

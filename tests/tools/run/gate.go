@@ -12,8 +12,8 @@ import (
 
 // gatePlan returns the phases of make gate, the checks that follow make test for every change.
 // Together they must take at most 30 minutes on two cores with empty caches, so the gate repeats
-// no test of make test, except with the race detector. The phases are separate for the reason given
-// at longPlan.
+// a test of make test only with other seeds or with the race detector. As in longPlan, the steps with
+// real daemons run last and alone, because their short leases expire on a saturated machine.
 func gatePlan(all []pkg) ([]phase, error) {
 	simulators, err := gateSimulatorSteps()
 	if err != nil {
@@ -50,9 +50,9 @@ func gatePlan(all []pkg) ([]phase, error) {
 	}, nil
 }
 
-// gateRaceSteps returns the steps that run the short tests with the race detector. Two packages
-// would take as long as all the others together. The gate therefore leaves out vipctl/fence, and runs
-// only three searches with random faults from tests/sim/bubble.
+// gateRaceSteps returns the steps that run the short tests with the race detector. The tests of
+// vipctl/fence and tests/sim/bubble would take longer than all the others together. The gate therefore
+// leaves out the first package, and runs only three searches with random faults from the second.
 func gateRaceSteps(classes packageClasses) []step {
 	isTooSlow := func(name string) bool { return name == bubblePackage || name == "./vipctl/fence" }
 	classes.bubbles = slices.DeleteFunc(classes.bubbles, isTooSlow)
