@@ -163,6 +163,15 @@ var mutants = []mutant{
 		body: `return 0, nil`,
 		test: "./election/raftnode TestUncommittedEntriesBelowSnapshot",
 	},
+	{
+		rule: "store-vote-whole",
+		body: `
+		if err := s.StableStore.SetUint64([]byte(keyLastVoteTerm), term); err != nil {
+			return err
+		}
+		return s.StableStore.Set([]byte(keyLastVoteCand), candidate)`,
+		test: "./election/raftnode TestHalfStoredVote",
+	},
 	{rule: "adopt-only-newer-log", body: `return true`, test: "./election/raftnode TestReplayedBacklog"},
 	{rule: "list-unconfirmed-holders", body: ``, test: "./tests/sim TestUnconfirmedHold"},
 	{rule: "await-unconfirmed-holder", body: `return nil`, test: "./tests/sim TestUnconfirmedHold"},
