@@ -68,6 +68,8 @@ func (n *Node) forceElection(ctx context.Context, r *raft.Raft, rpc raft.RPC) {
 	if r.State() == raft.Candidate {
 		n.raiseTerm(ctx, r, r.CurrentTerm()+1)
 	}
+	// An idle shared witness renews too rarely to count in slowestSync, but is being polled by now.
+	n.updateElectionTimeout()
 	n.requests.deliver(ctx, raft.RPC{Command: rpc.Command, RespChan: make(chan raft.RPCResponse, 1)})
 }
 

@@ -35,7 +35,8 @@ func (l *lan) formOnDisks(lease time.Duration) (setSyncTime func(time.Duration))
 
 // measureDisks commits entries until every node has measured its disk.
 func (l *lan) measureDisks() {
-	for range maxSyncSamples {
+	const samples = 5 // the number of writes from which a node takes the median
+	for range samples {
 		l.propose(l.hosts[0], fsm.Command{Drain: &fsm.Drain{Node: l.hosts[0].self.ID}})
 	}
 	time.Sleep(time.Second)

@@ -135,7 +135,7 @@ func TestElectionOutlivesDeadConnections(t *testing.T) {
 		},
 		"transfer": func(p retryTransport) error { return p.TimeoutNow("n2", "", nil, nil) },
 	} {
-		n := newNode(Config{}, &stores{voters: &voterTracker{}, disk: &diskMonitor{}})
+		n := newNode(Config{}, &stores{voters: &voterTracker{}, disk: newDiskMonitor(time.Second, nil)})
 		if err := ask(retryTransport{&staleTransport{dead: maxPool}, n}); err != nil {
 			t.Errorf("%s request with a pool of dead connections = %v, want it retried until it succeeds", what, err)
 		}

@@ -113,7 +113,7 @@ func (n *Node) isStoringOwnVote(term uint64) bool {
 	}
 	voted := n.lastVote.Load()
 	hasVoted := voted != nil && voted.term >= term
-	return !hasVoted && n.stores.disk.isHealthy()
+	return !hasVoted && n.stores.disk.Health().Problem() == nil
 }
 
 // announceElection tells the other voters of this node's election for a term. The announcement is a

@@ -5,9 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -221,47 +219,4 @@ func TestDamagedSnapshot(t *testing.T) {
 			}
 		})
 	}
-}
-
-func TestDiskMonitor(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var mu sync.Mutex // a timer goroutine reports too
-		var reports []DiskHealth
-		m := newDiskMonitor(time.Second, func(h DiskHealth) {
-			mu.Lock()
-			defer mu.Unlock()
-			reports = append(reports, h)
-		})
-		full := errors.New("full")
-		began := time.Now()
-		hang := make(chan struct{})
-		ended := make(chan error)
-		go func() { ended <- m.trackWrite(func() error { <-hang; return nil }) }()
-		expect := func(when string, want ...DiskHealth) {
-			t.Helper()
-			synctest.Wait()
-			mu.Lock()
-			defer mu.Unlock()
-			if len(reports) != len(want) {
-				t.Fatalf("disk health reports %s = %+v, want %+v", when, reports, want)
-			}
-			for i := range want {
-				if !reports[i].StalledSince.Equal(want[i].StalledSince) || reports[i].Err != want[i].Err {
-					t.Fatalf("disk health reports %s = %+v, want %+v", when, reports, want)
-				}
-			}
-			reports = nil
-		}
-		time.Sleep(time.Second - 1)
-		expect("just before the stall threshold")
-		time.Sleep(time.Nanosecond)
-		expect("at the stall threshold", DiskHealth{StalledSince: began})
-		if err := m.trackWrite(func() error { return full }); err != full {
-			t.Fatalf("trackWrite() = %v, want the write's error %q", err, full)
-		}
-		expect("after another write failed", DiskHealth{StalledSince: began, Err: full})
-		close(hang)
-		must.Do(t, <-ended)
-		expect("after the slow write succeeded", DiskHealth{})
-	})
 }

@@ -29,7 +29,7 @@ var ioPackages = []packageSpec{
 	{
 		path:        "election/raftnode",
 		layer:       layerIO,
-		peerImports: []string{"election/durable", "internal/util/memlock", "internal/util/syncx"},
+		peerImports: []string{"election/durable", "internal/diskhealth", "internal/util/memlock", "internal/util/syncx"},
 		purpose:     "the hashicorp/raft integration: storage, transport, membership and events",
 	},
 	{
@@ -42,6 +42,12 @@ var ioPackages = []packageSpec{
 		path:    "internal/clock",
 		layer:   layerIO,
 		purpose: "the lease clock, and conversion of deadlines to the fence's clock",
+	},
+	{
+		path:        "internal/diskhealth",
+		layer:       layerIO,
+		peerImports: []string{"internal/util/syncx"},
+		purpose:     "the health and the sync time of the disk on which a voter stores its votes",
 	},
 	{
 		path:        "internal/host/offload",

@@ -1,4 +1,4 @@
-package raftnode
+package diskhealth
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -23,12 +24,13 @@ import (
 func TestDiskProbe(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
-		var reports []DiskHealth
-		m := newDiskMonitor(time.Second, func(h DiskHealth) { reports = append(reports, h) })
+		var reports []Health
+		m := NewMonitor(time.Second)
+		m.OnChange = func(h Health) { reports = append(reports, h) }
 		ctx, stop := context.WithCancel(t.Context())
 		defer stop()
-		go m.runProbes(ctx, dir+"/missing", nil)
-		time.Sleep(3 * probeInterval)
+		go m.RunProbes(ctx, Probe{Dir: dir + "/missing", Interval: NodeProbeInterval})
+		time.Sleep(3 * NodeProbeInterval)
 		synctest.Wait()
 		// The error is only the cause. The node's status puts its own summary in front of it.
 		want := "open " + dir + "/missing/" + fileProbe + ": no such file or directory"
@@ -37,11 +39,60 @@ func TestDiskProbe(t *testing.T) {
 		}
 		stop()
 		synctest.Wait()
-		go m.runProbes(t.Context(), dir, nil)
-		time.Sleep(probeInterval + 1)
+		go m.RunProbes(t.Context(), Probe{Dir: dir, Interval: NodeProbeInterval})
+		time.Sleep(NodeProbeInterval + 1)
 		synctest.Wait()
-		if len(reports) != 2 || !reports[1].Healthy() {
+		if len(reports) != 2 || reports[1].Problem() != nil {
 			t.Errorf("disk health reports after a successful probe = %+v, want a second one that is healthy", reports)
+		}
+	})
+}
+
+// TestRareProbes checks a voter that probes once a minute. The voter must learn its sync time soon after
+// its start, and must not wait for the next periodic probe to recover from a failed write.
+func TestRareProbes(t *testing.T) {
+	dir := t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		const syncTime = 200 * time.Millisecond
+		m := NewMonitor(time.Second)
+		var probes atomic.Int32
+		var writesFail atomic.Bool
+		write := func() error {
+			if writesFail.Load() {
+				return unix.EIO
+			}
+			return nil
+		}
+		ctx, stop := context.WithCancel(t.Context())
+		defer time.Sleep(syncTime) // until a running probe has ended
+		defer stop()
+		go m.RunProbes(ctx, Probe{
+			Dir:      dir,
+			Interval: WitnessProbeInterval,
+			Before:   func() error { probes.Add(1); time.Sleep(syncTime); return nil },
+			Rewrite:  func() { _ = m.TrackWrite(write) },
+		})
+		time.Sleep(4 * NodeProbeInterval)
+		if got := m.SyncTime(); got != syncTime {
+			t.Errorf("SyncTime() %v after the start = %v, want %v", 4*NodeProbeInterval, got, syncTime)
+		}
+		probes.Store(0)
+		time.Sleep(time.Hour)
+		if got := probes.Swap(0); got < 59 || got > 60 {
+			t.Errorf("an idle hour had %d probes, want one each minute", got)
+		}
+
+		writesFail.Store(true)
+		_ = m.TrackWrite(write)
+		time.Sleep(time.Minute)
+		if err, got := m.Health().Err, probes.Load(); !errors.Is(err, unix.EIO) || got > 120 {
+			t.Errorf("after a minute in which only the probes passed: error = %v after %d probes, want EIO and at most 120",
+				err, got)
+		}
+		writesFail.Store(false)
+		time.Sleep(time.Second)
+		if err := m.Health().Problem(); err != nil {
+			t.Errorf("Problem() a second after the disk was repaired = %v, want nil", err)
 		}
 	})
 }

@@ -1,4 +1,4 @@
-package raftnode
+package diskhealth
 
 import (
 	"cmp"
@@ -12,11 +12,14 @@ import (
 	"github.com/quorate/quorate/internal/util/syncx"
 )
 
-// An idle cluster may not write to its log for weeks, so each node periodically probes whether its
-// disk is writable. The other nodes depend on its vote if one of them fails.
+// An idle cluster may not write to its log for weeks, so each voter periodically probes whether its
+// disk is writable. The other voters depend on its vote if one of them fails.
 const (
-	probeInterval      = 5 * time.Second
-	probeRetryInterval = 500 * time.Millisecond // the delay after a failed probe
+	NodeProbeInterval = 5 * time.Second
+	// WitnessProbeInterval is longer, because a shared witness often runs from an SD card.
+	WitnessProbeInterval = time.Minute
+	// probeRetryInterval is the delay after a failed probe, and the least time between any two.
+	probeRetryInterval = 500 * time.Millisecond
 	// The file used to test whether the disk is writable.
 	fileProbe = "room"
 	// Bytes; exceeds any single growth of the Raft log file.
@@ -24,51 +27,94 @@ const (
 	// With less free space or fewer free inodes than this, every probe allocates.
 	ampleBytes, ampleInodes = 16 << 20, 64
 	// An occasional allocation finds the faults that statfs(2) does not show.
-	maxOverwrites = int(10 * time.Minute / probeInterval)
+	allocateInterval = 10 * time.Minute
 )
 
 // probeData is the data that a disk write test uses. It is never modified, so it occupies no
 // physical memory.
 var probeData [probeSize]byte
 
-// runProbes probes the disk periodically until ctx is done. A hung disk can block it forever, so
-// callers must not wait for it to return. before is Config.BeforeProbe.
-func (m *diskMonitor) runProbes(ctx context.Context, dir string, before func()) {
-	probe := diskProbe{dir: dir}
-	run := m.measureSyncs(1, func() error {
-		if before != nil {
-			before()
+// A Probe describes the periodic test of a disk.
+type Probe struct {
+	Dir      string
+	Interval time.Duration
+	// Before, if not nil, is called as the first part of each probe, and fails the probe if it returns
+	// an error. A simulated disk waits there for one sync.
+	Before func() error
+	// Rewrite, if not nil, is called after a successful probe if the last write has failed. Only a
+	// successful write clears that failure, and an idle voter may have no other reason to write.
+	Rewrite func()
+}
+
+// RunProbes probes the disk until ctx is done: periodically, and at once after a failed write. A hung
+// disk can block it forever.
+func (m *Monitor) RunProbes(ctx context.Context, p Probe) {
+	file := diskProbe{dir: p.Dir}
+	probe := func() error {
+		began := time.Now()
+		if p.Before != nil {
+			if err := p.Before(); err != nil {
+				return err
+			}
 		}
-		return probe.run()
-	})
-	record := func(err error, _ time.Duration) { m.probeErr = err }
-	for pause := probeInterval; syncx.Sleep(ctx, pause); {
-		pause = syncx.AlignedDelay(probeInterval)
-		if err := m.track(run, record); err != nil {
-			pause = probeRetryInterval
+		if err := file.run(); err != nil {
+			return err
+		}
+		m.RecordSyncs(1, time.Since(began))
+		return nil
+	}
+	for pause := NodeProbeInterval; m.awaitProbe(ctx, pause); {
+		err := m.track(probe, func(err error) { m.probeErr = err })
+		if err == nil && p.Rewrite != nil && m.Health().Err != nil {
+			p.Rewrite()
+		}
+		syncx.Sleep(ctx, probeRetryInterval)
+		pause = 0
+		if err == nil {
+			pause = syncx.AlignedDelay(m.probeInterval(p))
 		}
 	}
+}
+
+// awaitProbe waits for pause or for a failed write. It returns false if ctx is done.
+func (m *Monitor) awaitProbe(ctx context.Context, pause time.Duration) bool {
+	select {
+	case <-time.After(pause):
+	case <-m.writeFailed:
+	case <-ctx.Done():
+	}
+	return ctx.Err() == nil
+}
+
+// probeInterval returns the interval of the successful probes. A voter that probes rarely would
+// otherwise not know its sync time for minutes after a start.
+func (m *Monitor) probeInterval(p Probe) time.Duration {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if !m.syncs.hasMedian() {
+		return NodeProbeInterval
+	}
+	return p.Interval
 }
 
 // A diskProbe tests whether a directory accepts writes. Every probe writes to the device, because a
 // device can block or reject writes while it completes reads and flushes. Allocating space writes
 // four times as much as overwriting a block, so the probe allocates only if that might fail.
 type diskProbe struct {
-	dir            string
-	overwritesLeft int // the number of probes that may skip the allocation
+	dir        string
+	allocateAt time.Time // from when the probe must allocate again
 }
 
 func (p *diskProbe) run() (err error) {
 	path := filepath.Join(p.dir, fileProbe)
-	if p.overwritesLeft > 0 && hasAmpleSpace(p.dir) {
-		p.overwritesLeft--
+	if time.Now().Before(p.allocateAt) && hasAmpleSpace(p.dir) {
 		err = probeOverwrite(path)
 	} else {
-		p.overwritesLeft = maxOverwrites
+		p.allocateAt = time.Now().Add(allocateInterval)
 		err = probeAllocate(path)
 	}
 	if err != nil {
-		p.overwritesLeft = 0
+		p.allocateAt = time.Time{}
 	}
 	return err
 }
