@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/quorate/quorate/internal/protocol"
+	"github.com/quorate/quorate/internal/raftentry"
 )
 
 // wrapTransports puts wrap in front of the transport of every node that starts afterwards.
@@ -28,7 +29,7 @@ type countingTransport struct {
 func (c countingTransport) AppendEntries(
 	id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
 ) error {
-	if isHeartbeat(args) {
+	if raftentry.IsHeartbeat(args) {
 		c.sent.Add(1)
 	}
 	return c.voteTransport.AppendEntries(id, to, args, resp)
@@ -67,7 +68,7 @@ type legacyTransport struct {
 func (l legacyTransport) AppendEntries(
 	id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
 ) error {
-	if last, ok := l.lastSent.Load(id); ok && isHeartbeat(args) &&
+	if last, ok := l.lastSent.Load(id); ok && raftentry.IsHeartbeat(args) &&
 		time.Since(last.(time.Time)) < protocol.LegacyHeartbeatInterval {
 		*resp = raft.AppendEntriesResponse{Term: args.Term, Success: true}
 		return nil

@@ -17,8 +17,8 @@ const (
 	MaxSize = 1 << 20
 	// CompactSize is the size above which the witness asks the leader for a snapshot.
 	CompactSize = 128 << 10
-	// GuaranteedSize is available to each cluster, whatever the others use. It suffices for dozens of
-	// failovers.
+	// GuaranteedSize is available to each cluster, whatever the others use, and also on a nearly full
+	// disk. It suffices for dozens of failovers.
 	GuaranteedSize = 16 << 10
 	// MaxEntryData limits the data of an entry that the leader seals. Only a snapshot can carry a larger
 	// entry to the witness.

@@ -1,4 +1,5 @@
-// Package raftentry has the positions and the checksums of Raft log entries.
+// Package raftentry has the positions and the checksums of Raft log entries, and recognises the request
+// that carries none.
 //
 // The checksum is in raft.Log.Extensions. A version without checksums stores, replicates and deletes
 // that field together with the entry, so a checksum never becomes stale. The entries that such a

@@ -68,11 +68,16 @@ type RegisterResponse struct {
 	// The highest format version that the witness supports; see fsm.Level.
 	Level uint8  `json:"level"`
 	Error string `json:"error,omitempty"`
+	// HasOtherKey means that Error is ErrOtherClusterKey.
+	HasOtherKey bool `json:"other_key,omitempty"`
 	// KeysAccepted is true if the witness uses the keys in the request.
 	KeysAccepted bool `json:"current"`
 	// Problem describes a condition, such as a full disk, that keeps or may soon keep the witness
 	// from confirming anything even though it is reachable.
 	Problem string `json:"problem,omitempty"`
+	// DiskError is set while the witness cannot write to its disk, and so reports that its voter is
+	// not ready. Problem then includes this error.
+	DiskError string `json:"disk_error,omitempty"`
 	// RetryAfter is positive if the witness has kept a cluster that RemovedWitnesses identifies,
 	// because it has not been silent for long enough. The node registers again after this time.
 	RetryAfter time.Duration `json:"retry_after,omitempty"`
@@ -101,6 +106,9 @@ var ErrConnect = errors.New("connect to the witness")
 // ErrWrongKey means that the server at the witness's address is not the one that the token names.
 var ErrWrongKey = errors.New("the server does not match the witness token: another witness uses the address, or " +
 	"the witness has a new key; copy the output of `quorate witness --token` into `witness:` on every node")
+
+// ErrOtherClusterKey means that the witness knows the cluster's ID, but none of the keys in the request.
+var ErrOtherClusterKey = errors.New("is registered with a different key")
 
 // dial opens a TLS connection for a registration and verifies that the server's key matches the
 // token. It also returns the round-trip time, measured as the duration of the TCP connect.
@@ -132,7 +140,11 @@ func Register(
 ) (RegisterResponse, error) {
 	req.Ticket = t.Ticket()
 	resp, err := exchange(ctx, network, t, req)
-	if err == nil && resp.Error != "" {
+	switch {
+	case err != nil:
+	case resp.HasOtherKey:
+		err = fmt.Errorf("the witness at %s rejects this cluster, which %w", t.Addr, ErrOtherClusterKey)
+	case resp.Error != "":
 		err = fmt.Errorf("the witness at %s rejects this cluster: %s", t.Addr, resp.Error)
 	}
 	return resp, err

@@ -34,7 +34,7 @@ var loggedErrors = map[string]string{
 		"this node was removed from the cluster; stop it, and delete its data_dir if it should rejoin": "the state removed",
 	"internal/witness/server/tenant.go: " +
 		"stopped serving a cluster; service resumes when a host connects, with a new identity if necessary": "quorate witness list",
-	"internal/witness/server/server.go: " +
+	"internal/witness/server/register.go: " +
 		"this witness may soon be unable to vote": "quorate witness list, and quorate status on the hosts",
 	"internal/witness/server/tenant.go: " +
 		"panic while handling a cluster's request": "quorate witness list",

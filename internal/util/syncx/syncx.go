@@ -1,5 +1,5 @@
-// Package syncx provides helpers for goroutines that wait: a coalescing wake-up signal, and sleeps
-// and tickers that respect a context.
+// Package syncx provides helpers for goroutines that wait: a coalescing wake-up signal, a lock, and
+// sleeps and tickers that respect a context.
 package syncx
 
 import (
@@ -22,6 +22,29 @@ func (s Signal) Notify() {
 	default:
 	}
 }
+
+// A ChanMutex is a mutual exclusion lock whose holder may sleep, for example in a write to a simulated
+// disk. Virtual time stands still while any goroutine waits for a sync.Mutex.
+type ChanMutex chan struct{}
+
+// NewChanMutex returns an unlocked ChanMutex.
+func NewChanMutex() ChanMutex { return make(ChanMutex, 1) }
+
+// Lock waits until it has locked m.
+func (m ChanMutex) Lock() { m <- struct{}{} }
+
+// TryLock locks m unless m is already locked, and reports whether it has done so.
+func (m ChanMutex) TryLock() bool {
+	select {
+	case m <- struct{}{}:
+		return true
+	default:
+		return false
+	}
+}
+
+// Unlock unlocks m, which must be locked.
+func (m ChanMutex) Unlock() { <-m }
 
 // Sleep waits until d has elapsed or ctx is done. It returns false if ctx is done.
 func Sleep(ctx context.Context, d time.Duration) bool {

@@ -68,15 +68,12 @@ func (s *backlogStore) save(r raftvoter.Record, b backlog.Backlog) error {
 	key := budgetKey{cluster: s.cluster}
 	defer func() { s.server.entryBudget.set(key, s.saved.Size()) }()
 	if hasNewEntries := len(b.Entries) > 0 && b.End() != s.saved.End(); hasNewEntries {
-		if err := s.server.store.checkFreeSpace(0); err != nil {
+		if err := s.server.store.checkRoomForBacklog(b.Size()); err != nil {
 			return s.logRefusal(err)
 		}
 	}
 	if err := s.server.entryBudget.reserve(key, b.Size()); err != nil {
 		return s.logRefusal(err)
-	}
-	if s.server.opt.BeforeWrite != nil {
-		s.server.opt.BeforeWrite()
 	}
 	err := s.server.store.write(func(votes *bbolt.Bucket) error {
 		if err := putRecord(votes, s.cluster, r); err != nil || b.Equal(s.saved) {
@@ -246,7 +243,7 @@ func (s *backlogStore) writeSnapshot(snapshot backlog.Snapshot) error {
 	if size == 0 || size > backlog.MaxSnapshotSize {
 		return fmt.Errorf("the snapshot has %d bytes, want 1 to %d", size, backlog.MaxSnapshotSize)
 	}
-	err := s.server.store.checkFreeSpace(size)
+	err := s.server.store.checkRoomForBacklog(size)
 	if err == nil {
 		err = s.server.snapshotBudget.reserve(budgetKey{s.cluster, snapshot.Position}, size)
 	}

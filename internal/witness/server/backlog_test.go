@@ -40,9 +40,15 @@ func (l *fakeLeader) append(floor uint64, sizes ...int) backlog.Status {
 	for i, size := range sizes {
 		e.Entries[i].Sealed = bytes.Repeat([]byte{'s'}, size)
 	}
+	r := l.mustAccept(e.AttachTo(a))
+	return backlog.StatusOf(&r)
+}
+
+// mustAccept sends a request, which the witness must acknowledge.
+func (l *fakeLeader) mustAccept(a *raft.AppendEntriesRequest) (r raft.AppendEntriesResponse) {
+	l.t.Helper()
 	var refusal string
-	var r raft.AppendEntriesResponse
-	l.exchange(0, e.AttachTo(a), func(in *bufio.Reader) {
+	l.exchange(0, a, func(in *bufio.Reader) {
 		dec := codec.NewDecoder(in, new(codec.MsgpackHandle))
 		must.Do(l.t, dec.Decode(&refusal))
 		must.Do(l.t, dec.Decode(&r))
@@ -50,7 +56,7 @@ func (l *fakeLeader) append(floor uint64, sizes ...int) backlog.Status {
 	if !r.Success {
 		l.t.Fatalf("the witness refused the entries up to %d (%q), want it to acknowledge them", l.last, refusal)
 	}
-	return backlog.StatusOf(&r)
+	return r
 }
 
 func (l *fakeLeader) exchange(kind byte, request any, read func(*bufio.Reader)) {

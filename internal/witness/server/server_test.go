@@ -31,14 +31,16 @@ func freePort(t *testing.T) netip.AddrPort { return netip.AddrPortFrom(loopback,
 // serves the control socket.
 func serve(t *testing.T, dir string, at netip.AddrPort, maxClusters int) (w *Server, stop func()) {
 	t.Helper()
-	w = must.Get(Open(Options{
-		Dir:         dir,
-		Listen:      at,
-		Advertise:   at,
-		MaxClusters: maxClusters,
-		Version:     "1.2.3",
-		Log:         slog.New(slog.DiscardHandler),
-	}))(t)
+	return serveWith(t, Options{Dir: dir, Listen: at, MaxClusters: maxClusters})
+}
+
+// serveWith is like serve, and fills in the other required options.
+func serveWith(t *testing.T, opt Options) (w *Server, stop func()) {
+	t.Helper()
+	opt.Advertise = opt.Listen
+	opt.Version = "1.2.3"
+	opt.Log = slog.New(slog.DiscardHandler)
+	w = must.Get(Open(opt))(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- w.Run(ctx) }()
@@ -46,7 +48,7 @@ func serve(t *testing.T, dir string, at netip.AddrPort, maxClusters int) (w *Ser
 		if len(ended) > 0 {
 			t.Fatalf("the witness did not start: %v", <-ended)
 		}
-		_, err := ListClusters(ctx, dir)
+		_, err := ListClusters(ctx, opt.Dir)
 		return err == nil
 	})
 	return w, func() {

@@ -106,6 +106,15 @@ func TestCopiedVotes(t *testing.T) {
 			return errors.Join(err, os.WriteFile(file+"+", text, 0o600), os.Rename(file+"+", file),
 				os.Chtimes(file, earlier, earlier))
 		}, "the file was replaced"},
+		"replaced by a copy while the clock is behind": {func(dir, file string) error {
+			setWriteTime(t, dir, time.Now().Add(24*time.Hour))
+			text, err := os.ReadFile(file)
+			return errors.Join(err, os.WriteFile(file+"+", text, 0o600), os.Rename(file+"+", file))
+		}, "the file was replaced"},
+		"untouched while the clock is behind": {func(dir, _ string) error {
+			setWriteTime(t, dir, time.Now().Add(24*time.Hour))
+			return nil
+		}, ""},
 		"truncated": {func(_, file string) error { return os.Truncate(file, 8192) }, "corrupt"},
 		"zeroed pages": {func(_, file string) error {
 			f, err := os.OpenFile(file, os.O_WRONLY, 0)

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/quorate/quorate/election/peerlink"
 	"github.com/quorate/quorate/fsm"
@@ -40,7 +39,7 @@ func openStored(t *testing.T, file string) {
 	if out, err := exec.Command("tar", "-C", dir, "-xzf", file).CombinedOutput(); err != nil {
 		t.Fatalf("unpack %s: %v\n%s", file, err, out)
 	}
-	setWriteTime(t, dir, time.Now()) // so that it is not detected as a copy
+	disguiseCopy(t, dir)
 	stored := must.Get(ReadToken(dir))(t)
 	w, stop := serve(t, dir, freePort(t), 9)
 	defer stop()
@@ -65,6 +64,17 @@ func openStored(t *testing.T, file string) {
 	if r, _ := w.store.load(c.id); r.Term < r.Last.Term || r.Last.Term < 2 || r.Last.Index < 9 {
 		t.Errorf("restored record = %+v, want Term >= Last.Term >= 2 and Last.Index >= 9", r)
 	}
+}
+
+// disguiseCopy makes a copy of the vote database pass for the original file.
+func disguiseCopy(t *testing.T, dir string) {
+	t.Helper()
+	editDatabase(t, dir, func(tx *boltTx) error {
+		if votes := tx.Bucket(bucketVotes); votes != nil {
+			return votes.Delete(keyFile)
+		}
+		return nil
+	})
 }
 
 // recordWitnessDir runs a witness until its cluster has reached the current format version, and

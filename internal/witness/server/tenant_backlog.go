@@ -7,7 +7,7 @@ import (
 	"github.com/quorate/quorate/internal/witness/raftvoter"
 )
 
-// The requests in this file read and write snapshots without holding tenant.raftSlot or tenant.largeSlot,
+// The requests in this file read and write snapshots without holding tenant.raftMu or tenant.largeSlot,
 // so that they delay no vote and no commit. They have no error replies: the host only needs the resulting
 // status.
 
@@ -53,8 +53,8 @@ func (t *tenant) serveSnapshot(request *backlog.SnapshotRequest, conn *meteredCo
 }
 
 func (t *tenant) addSnapshot(request *backlog.SnapshotRequest) error {
-	t.snapshotSlot <- struct{}{}
-	defer func() { <-t.snapshotSlot }()
+	t.snapshotMu.Lock()
+	defer t.snapshotMu.Unlock()
 	position := request.Snapshot.Position
 	err := t.withFollower(request, func(f *raftvoter.Follower) error { return f.CheckSnapshot(position) })
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/backlog"
+	"github.com/quorate/quorate/internal/raftentry"
 	"github.com/quorate/quorate/internal/witness/raftvoter"
 )
 
@@ -52,7 +53,14 @@ func (t *tenant) handleRaftRequest(request any, snapshot []byte, in *meteredConn
 		t.server.largeRequestMu.Lock()
 		defer t.server.largeRequestMu.Unlock()
 	}
-	err = t.withFollower(request, func(f *raftvoter.Follower) (err error) {
+	if !t.raftMu.TryLock() {
+		if reply, ok := t.answerHeartbeat(request); ok {
+			return reply, nil
+		}
+		t.raftMu.Lock()
+	}
+	defer t.raftMu.Unlock()
+	err = t.withFollowerLocked(request, func(f *raftvoter.Follower) (err error) {
 		defer func(began time.Time) { in.handleDuration = time.Since(began) }(time.Now())
 		var events []core.Event
 		response, events, err = f.Handle(time.Now(), request, snapshot)
@@ -69,21 +77,43 @@ func (t *tenant) handleRaftRequest(request any, snapshot []byte, in *meteredConn
 	return response, err
 }
 
+// answerHeartbeat returns the response to a request that arrives while the follower is busy, if that
+// request is a heartbeat of the stored term. A leader steps down when no majority has replied for half a
+// second, and one write to a slow disk can take longer. Such a heartbeat changes nothing on disk, and
+// its response acknowledges no entry. A node handles these heartbeats outside its Raft loop too.
+func (t *tenant) answerHeartbeat(request any) (*raft.AppendEntriesResponse, bool) {
+	a, isAppend := request.(*raft.AppendEntriesRequest)
+	if !isAppend || !raftentry.IsHeartbeat(a) || a.Term == 0 || a.Term != t.storedTerm.Load() {
+		return nil, false
+	}
+	t.recordSender(a)
+	return &raft.AppendEntriesResponse{Term: a.Term, Success: true}, true
+}
+
 // withFollower records the contact with the sender of a request, and calls handle with exclusive access to
 // the follower. It fails if the tenant has stopped.
 func (t *tenant) withFollower(request any, handle func(*raftvoter.Follower) error) error {
-	t.raftSlot <- struct{}{}
-	defer func() { <-t.raftSlot }()
+	t.raftMu.Lock()
+	defer t.raftMu.Unlock()
+	return t.withFollowerLocked(request, handle)
+}
+
+func (t *tenant) withFollowerLocked(request any, handle func(*raftvoter.Follower) error) error {
 	if t.ctx.Err() != nil {
 		return errStopped
 	}
 	if r, ok := request.(raft.WithRPCHeader); ok {
-		sender, _ := fsm.ParseInstanceID(string(r.GetRPCHeader().ID)) // the follower rejects an invalid ID
-		t.recordContact(sender)
+		t.recordSender(r)
 	}
 	err := handle(t.raft)
+	t.storedTerm.Store(t.raft.Term())
 	t.updateUsage(&t.raftBytes, t.raft.MemoryUsage())
 	return err
+}
+
+func (t *tenant) recordSender(request raft.WithRPCHeader) {
+	sender, _ := fsm.ParseInstanceID(string(request.GetRPCHeader().ID)) // the follower rejects an invalid ID
+	t.recordContact(sender)
 }
 
 // recordAppendError records why a Raft request was rejected. It truncates the message, whose length
