@@ -29,8 +29,8 @@ During a rotation a node has two: it sends with the primary key and accepts both
 the key. Each node receives the new key over the encrypted cluster connections and writes it to
 its key_file.
 
-All nodes must be reachable. If the rotation is interrupted, the cluster keeps working; run the
-command again to finish it. Requires root.`,
+All nodes and the witness must be reachable. If the rotation is interrupted, the cluster keeps
+working; run the command again to finish it. Requires root.`,
 		Example: "  quorate keys rotate",
 		Args:    noArgs,
 	}, daemonCommand[api.KeyRotated]{

@@ -72,7 +72,9 @@ while fewer than three nodes vote although peers and the witness name three or m
 voters are changing, and while a node that auto_rejoin removed has no successor. It waits while a
 VIP is about to come up, and while stopping an owner would take its VIPs down, or move them from a
 healthy node to one that fails a health check, unless priorities, roles or drains leave no standby.
-It does not wait for the witness while the nodes run with different witness tokens.
+A voter counts as ready only once it has said so after the command began, which can take a lease.
+The command waits for a node that is switching to another witness, but not for the witness while
+only some nodes have its token.
 
 SUCCESSOR is the node that takes over if the owner fails. "quorate explain" gives the reasons.
 
@@ -127,21 +129,30 @@ func parseWaitArgument(c *cobra.Command, args []string) error {
 
 // requestStatus queries the daemon. It retries for up to wait, until the daemon responds and it is
 // safe to stop any node.
+//
+// With a wait, a voter counts as ready only if it has said so since the call began, because a script
+// may just have restarted that voter. This takes up to a lease, even if wait is shorter.
 func requestStatus(ctx context.Context, client *api.Client, wait time.Duration) (statusReport, error) {
-	st, err := client.Status(ctx)
-	deadline := time.Now().Add(wait)
+	began := time.Now()
 	var waiter statusWaiter
-	for time.Now().Before(deadline) && ctx.Err() == nil {
-		if err == nil && waiter.isDone(st, time.Now()) {
-			break
+	for {
+		elapsed := time.Since(began)
+		st, err := client.Status(ctx)
+		reason := waitReason(st, wait > 0)
+		isUnconfirmed := false
+		if wait > 0 && reason == "" {
+			reason = diagnose.UnconfirmedVoterReason(st, elapsed)
+			isUnconfirmed = reason != ""
+		}
+		isOver := time.Since(began) >= wait || err == nil && waiter.isDone(st, time.Now())
+		if isOver && !isUnconfirmed || ctx.Err() != nil {
+			r := newStatusReport(diagnose.Findings(st))
+			r.Wait = reason
+			r.Status = &st
+			return r, err
 		}
 		syncx.Sleep(ctx, time.Second)
-		st, err = client.Status(ctx)
 	}
-	r := newStatusReport(diagnose.Findings(st))
-	r.Wait = waitReason(st, wait > 0)
-	r.Status = &st
-	return r, err
 }
 
 // A statusWaiter decides when --wait ends.
@@ -228,13 +239,16 @@ func isVerdictPending(st nodestatus.Status) bool {
 }
 
 // waitReason returns the condition to wait for before stopping a node, or "". With --wait, that
-// includes the connections that the reporting node keeps although it is not drained. Without the
-// flag it does not, because scripts check the reason before they drain the node.
+// includes the connections that the reporting node keeps although it is not drained, and a pending
+// switch to another witness. Without the flag it does not, because scripts check the reason before
+// they drain the node or repair its file.
 func waitReason(st nodestatus.Status, waiting bool) string {
 	reason := diagnose.WaitReason(st)
-	if reason == "" && waiting &&
-		slices.ContainsFunc(st.VIPs, func(v nodestatus.VIPStatus) bool { return v.OldConnections != nil }) {
+	if reason != "" || !waiting {
+		return reason
+	}
+	if slices.ContainsFunc(st.VIPs, func(v nodestatus.VIPStatus) bool { return v.OldConnections != nil }) {
 		return diagnose.KeptConnectionsReason(st.Node)
 	}
-	return reason
+	return diagnose.WitnessSwitchReason(st)
 }

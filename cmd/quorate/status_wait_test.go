@@ -37,6 +37,24 @@ func TestStatusWaitsForVerdict(t *testing.T) {
 	}
 }
 
+// TestStatusWaitsForFreshReports covers a script that restarts a voter, and at once runs status --wait on
+// another host, which still has the voter's last report.
+func TestStatusWaitsForFreshReports(t *testing.T) {
+	for wait, want := range map[string]int{"0": exitOK, "1ns": exitFailed} {
+		f := &fakeAgent{state: healthyStatus()}
+		f.state.Members[2].ReportAgeMS = 2000
+		f.next = []func(*nodestatus.Status){
+			func(*nodestatus.Status) {},
+			func(s *nodestatus.Status) { s.Members[2].Ready = false },
+		}
+		_, socket := startDaemon(t, f)
+		if code, stdout, stderr := quorate(t, "status", "--wait", wait, "--socket", socket); code != want {
+			t.Errorf("status --wait %s after the restart of a voter: exit %d, want %d; output:\n%s%s",
+				wait, code, want, stdout, stderr)
+		}
+	}
+}
+
 // With a long lease, the voters of a new or restarted cluster are ready well before its VIPs are up.
 func TestStatusWaitsForVIPs(t *testing.T) {
 	self := healthyStatus().Node

@@ -27,7 +27,7 @@ peers: [10.0.0.1:7950, 10.0.0.2:7950, 10.0.0.3:7950]
 # second_network: 10.1.0.0/24
 
 # The witness token of a shared witness, which provides the third vote in a cluster of two nodes.
-# (the token that quorate witness prints)
+# Adding or deleting this key needs a restart. (the token that quorate witness prints)
 # witness: 198.51.100.7:7950/copdsqhgjnkjc4rardm2bv2bmiaqeayeaudaocajbifqy6jodxyq
 
 # The file with the cluster key, created by quorate keygen. The gossip encryption key and the mutual

@@ -52,7 +52,7 @@ func (g *Gossip) SetWitness(w Witness) error {
 
 // handleWitnessPacket handles a packet from the shared witness. It reports whether the packet has a
 // witness's label, in which case the caller must not process it further.
-func (g *Gossip) handleWitnessPacket(packet []byte) bool {
+func (g *Gossip) handleWitnessPacket(from netip.AddrPort, packet []byte) bool {
 	w := g.witness.Load()
 	// This process is itself the witness, so packets with the witness label need no special
 	// handling.
@@ -75,7 +75,10 @@ func (g *Gossip) handleWitnessPacket(packet []byte) bool {
 	}
 	plain := unseal(nil, packet, w.Label, w.ciphers)
 	if plain == nil {
-		g.foreign.record(RejectClusterKey, w.Address)
+		// A replaced witness has other keys, and keeps sending until its operator stops it.
+		if from == w.Address {
+			g.foreign.record(RejectClusterKey, from)
+		}
 		return true
 	}
 	message, ok := bytes.CutPrefix(plain, []byte{msgTypeUser})

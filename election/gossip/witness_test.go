@@ -128,7 +128,7 @@ func TestEarlyWitnessPacketsAreNotForeign(t *testing.T) {
 	} {
 		g := &Gossip{table: newMemberTable(Member{Meta: Meta{Cluster: tt.cluster}})}
 		packet := append([]byte{labelType, byte(len(tt.label))}, tt.label...)
-		if got := g.handleWitnessPacket(packet); got != tt.witness {
+		if got := g.handleWitnessPacket(netip.AddrPort{}, packet); got != tt.witness {
 			t.Errorf("handleWitnessPacket(label %q) in cluster %s = %v, want %v",
 				tt.label, tt.cluster.Short(), got, tt.witness)
 		}

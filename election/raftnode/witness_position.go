@@ -2,6 +2,7 @@ package raftnode
 
 import (
 	"github.com/hashicorp/raft"
+	"slices"
 
 	"github.com/quorate/quorate/fsm"
 )
@@ -21,6 +22,23 @@ type WitnessPosition struct {
 	// peerlink.Keys.Text. If the keys are rotated while the witness is unreachable, these later
 	// prove to the witness that the same cluster is contacting it.
 	Keys string `json:"keys,omitempty"`
+	// Replaced has the shared witnesses that this node used before Instance, newest first and padded
+	// with zeros. The list of nodes does not distinguish them from a dedicated witness, which must
+	// never be removed automatically.
+	Replaced [4]fsm.InstanceID `json:"replaced,omitzero"`
+}
+
+// Successor returns the position of a witness with a new identity, which replaces that of p.
+func (p WitnessPosition) Successor(id fsm.InstanceID) WitnessPosition {
+	next := WitnessPosition{Instance: id, Keys: p.Keys}
+	next.Replaced[0] = p.Instance
+	copy(next.Replaced[1:], p.Replaced[:])
+	return next
+}
+
+// HasReplaced reports whether this node used the witness id before the current one.
+func (p WitnessPosition) HasReplaced(id fsm.InstanceID) bool {
+	return !id.IsZero() && slices.Contains(p.Replaced[:], id)
 }
 
 // WitnessPosition reads the stored high-water mark of the witness. It returns the zero value if

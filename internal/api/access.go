@@ -79,7 +79,7 @@ var (
 
 	routeVotePriority = route{post, "/v1/vote-priority", accessOperator, AdminTimeout, 0, 0}
 
-	routeRotateKey = route{post, "/v1/keys-rotate", accessRoot, AdminTimeout, 0, 0}
+	routeRotateKey = route{post, "/v1/keys-rotate", accessRoot, rotateKeyTimeout, 0, 0}
 	routeCoreTrace = route{path: "/debug/core", minAccess: accessRoot, timeout: debugTimeout}
 	// Profiling endpoints, at the paths that `go tool pprof` expects.
 	routeCPUProfile   = route{path: "/debug/pprof/profile", minAccess: accessRoot}

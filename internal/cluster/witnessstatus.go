@@ -9,9 +9,12 @@ import (
 	"slices"
 
 	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/election/gossip"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/token"
 	"github.com/quorate/quorate/internal/util/slicesx"
 	"github.com/quorate/quorate/internal/witness"
 )
@@ -22,10 +25,26 @@ func (w *witnessClient) describe(s *nodestatus.Status) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.describeBacklog(s)
-	if !w.addr().IsValid() || s.ClusterID == "" {
-		return
+	if w.addr().IsValid() && s.ClusterID != "" {
+		s.Witness = w.addr().String()
+		w.describeRegistration(s)
+		w.describeDisk(s)
 	}
-	s.Witness = w.addr().String()
+	w.describeSwitch(s)
+}
+
+// describeDisk adds the error of the witness's disk to the witness's entry in s, as a node does for itself
+// in its findings. The caller must hold w.mu.
+func (w *witnessClient) describeDisk(s *nodestatus.Status) {
+	for i, m := range s.Members {
+		if m.Address == s.Witness && m.UnableCode == nodestatus.CodeDiskFailed && w.info.DiskError != "" {
+			s.Members[i].Findings = []nodestatus.ReportedFinding{diagnose.DiskNote(w.info.DiskError)}
+		}
+	}
+}
+
+// describeRegistration adds the result of the last registration to s. The caller must hold w.mu.
+func (w *witnessClient) describeRegistration(s *nodestatus.Status) {
 	member, isMember := slicesx.Find(s.Members, func(m nodestatus.MemberStatus) bool { return m.Address == s.Witness })
 	cannotConnect := slices.ContainsFunc(s.Members, func(m nodestatus.MemberStatus) bool {
 		return slices.Contains(m.UnreachableVoters, member.Name)
@@ -53,17 +72,21 @@ func (w *witnessClient) problem(name string) (p nodestatus.Problem) {
 			"directory, or was replaced", w.addr())
 		p.Hint = "if its disk is just unmounted, mount it and restart the witness. Otherwise run " +
 			"`quorate witness --token` there, set the result as `witness:` in the configuration file of every " +
-			"node, and restart the nodes one at a time: docs/witness.md#replace-the-witness"
+			"node, and reload them: docs/witness.md#replace-the-witness"
 	case w.registerErr != nil:
 		p.Code = nodestatus.CodeWitnessNotRegistered
 		p.Message = "the configured witness does not serve this cluster: " + w.registerErr.Error()
 		if isUnreachableError(w.registerErr) {
 			p.To = name
 		}
+		if errors.Is(w.registerErr, witness.ErrOtherClusterKey) {
+			p.Hint = fmt.Sprintf("if all nodes are up and have the same cluster key, run `quorate witness forget %s` "+
+				"on the witness host; the witness then rejoins", w.raft.Cluster().Short())
+		}
 	case w.info.Problem != "":
 		p.Code = nodestatus.CodeWitnessFailing
 		p.Message = fmt.Sprintf("the witness at %s may be unable to vote in the next failover: %s", w.addr(), w.info.Problem)
-		p.Hint = "free up space on the disk of the witness, or repair that disk"
+		p.Hint = diagnose.WitnessDiskAdvice
 	case w.info.Level > 0 && w.info.Level < fsm.Level:
 		p.Code = nodestatus.CodeWitnessOutdated
 		p.Message = fmt.Sprintf("the witness at %s runs version %s, which keeps the cluster from using newer "+
@@ -81,7 +104,7 @@ func (w *witnessClient) measure(ctx context.Context) *doctor.Witness {
 	if !w.addr().IsValid() || w.raft.Cluster().IsZero() {
 		return nil
 	}
-	resp, err := w.register(ctx, w.currentKeys(), nil)
+	resp, err := w.query(ctx)
 	if err != nil {
 		return &doctor.Witness{Problem: err.Error()}
 	}
@@ -94,8 +117,13 @@ func isUnreachableError(err error) bool {
 	return errors.As(err, new(*net.OpError)) || errors.Is(err, context.DeadlineExceeded)
 }
 
-// checksum identifies the configured witness and its address, so that nodes can compare theirs. It is
-// never zero.
-func (w *witnessClient) checksum() uint32 {
-	return crc32.ChecksumIEEE([]byte(w.addr().String()+w.cfg.Witness.ID())) | 1
+// witnessChecksum identifies a witness and its address, so that nodes can compare theirs. It is never zero.
+func witnessChecksum(t token.Witness) uint32 {
+	return crc32.ChecksumIEEE([]byte(t.Addr.String()+t.ID())) | 1
+}
+
+// hasOtherWitness reports whether the node that publishes meta is known to differ from this one in its
+// witness, or in having one.
+func (w *witnessClient) hasOtherWitness(meta gossip.Meta) bool {
+	return meta.Witness != 0 && meta.Witness != witnessChecksum(w.token())
 }

@@ -120,7 +120,9 @@ func (m *membership) describeSecrets(s *nodestatus.Status) { m.secrets.Describe(
 
 // blockingSettings returns the host settings that would keep clients from reaching a VIP here.
 func (m *membership) blockingSettings() []nodestatus.SettingStatus {
-	return m.settings.Get(m.node.cfg, m.node.document(), m.node.kernel)
+	cfg := *m.node.cfg
+	cfg.Witness = m.node.member.Witness() // a reload can change it
+	return m.settings.Get(&cfg, m.node.document(), m.node.kernel)
 }
 
 // nodeAddressProblem returns the error that a startup would report if the node address is missing

@@ -64,6 +64,15 @@ func TestDiffConfig(t *testing.T) {
 	if got := diffConfig(&active, &active, true, true); len(got) != 0 {
 		t.Errorf("diffConfig of identical configurations = %+v, want no changes", got)
 	}
+	oldWitness, newWitness := active, active
+	oldWitness.Witness.Addr = netip.MustParseAddrPort("10.0.0.8:7950")
+	newWitness.Witness.Addr = netip.MustParseAddrPort("10.0.0.9:7950")
+	if got := diffConfig(&oldWitness, &newWitness, true, true); len(got) != 1 || got[0].hint != "" {
+		t.Errorf("diffConfig with another witness = %+v, want one change without a hint", got)
+	}
+	if got := diffConfig(&oldWitness, &active, true, true); len(got) != 1 || got[0].hint == "" {
+		t.Errorf("diffConfig without the witness = %+v, want one change that needs a restart", got)
+	}
 	corrected := active
 	corrected.HTTP = "0.0.0.0:7951"
 	if got := diffConfig(&active, &corrected, true, false); len(got) != 1 || got[0].hint != "" {

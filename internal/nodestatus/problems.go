@@ -37,6 +37,7 @@ const (
 	CodeVIPInTwoClusters       Code = "vip-in-two-clusters"
 	CodeWitnessFailing         Code = "witness-failing"
 	CodeWitnessNotRegistered   Code = "witness-not-registered"
+	CodeWitnessNotSwitched     Code = "witness-not-switched" // the node does not use the witness in its file yet
 	CodeWitnessOutdated        Code = "witness-outdated"
 
 	// These problems repeat other fields of the status.

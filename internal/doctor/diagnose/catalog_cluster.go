@@ -78,8 +78,8 @@ var quorumCatalog = map[finding.ID]catalogEntry{
 		topic:  "failover.md#quorum",
 	},
 	finding.Witness: {
-		cause: "The witness is unreachable, is not a voter yet, or is too far away for the lease, or the nodes run " +
-			"with different witness tokens. On the host of a shared witness, the finding describes that witness.",
+		cause: "The witness is unreachable, is not a voter yet, or is too far away for the lease, or the nodes use " +
+			"different witness tokens. On the host of a shared witness, the finding describes that witness.",
 		impact: "without the witness the cluster has no fault tolerance, and while one host is down, the owner " +
 			"must reach the witness within each lease",
 		advice: "check that the witness is running and that the firewall allows TCP and UDP to its port, or set a " +

@@ -43,11 +43,11 @@ var daemonCatalog = map[finding.ID]catalogEntry{
 		topic:  "troubleshooting.md#a-node-will-not-start-or-join",
 	},
 	finding.Disk: {
-		cause: "Writes to `data_dir` fail, or the median time of one sync is 100 ms or more.",
+		cause: "Writes to `data_dir` fail, or the median time of one sync is 100 ms or more on a node or a shared witness.",
 		impact: "every failover waits for a majority of voters to write to disk, and the slowest voter's disk " +
 			"adds to the worst case that `quorate explain timing` shows",
-		advice: "put data_dir on a local disk without heavy writers, or ionice them; check for a failing disk " +
-			"(smartctl, dmesg)",
+		advice: "put data_dir, or the directory of a shared witness, on a local disk without heavy writers, or " +
+			"ionice them; check for a failing disk (smartctl, dmesg)",
 		topic: "install.md#requirements",
 	},
 	finding.MemoryLock: {

@@ -158,7 +158,7 @@ func addQuorumConsequence(s nodestatus.Status, all []Finding) {
 // listed as consequences.
 var symptomCodes = slices.Concat(
 	codesOf(finding.TCP, finding.UDP, finding.PacketLoss, finding.NodeSilent, finding.NodeUnable),
-	codes{nodestatus.CodeWitnessNotRegistered, nodestatus.CodeNotOperational},
+	codes{nodestatus.CodeWitnessNotRegistered, nodestatus.CodeWitnessFailing, nodestatus.CodeNotOperational},
 )
 
 // asConsequenceOf returns the line that stands for f below its cause, or "" if f needs none.

@@ -18,6 +18,8 @@ import (
 
 const (
 	diskAdvice = "free up space on the disk that holds data_dir on %s, or repair that disk"
+	// WitnessDiskAdvice is the same advice for a shared witness, which has no data_dir.
+	WitnessDiskAdvice = "free up space on the disk of the witness, or repair that disk"
 	// maxDetails limits the different causes that one note names.
 	maxDetails = 3
 )
@@ -25,7 +27,7 @@ const (
 // detailsToReport returns this node's notes for its peers.
 func detailsToReport(s nodestatus.Status) (notes []nodestatus.ReportedFinding) {
 	if self := findMember(s, s.Node); self.UnableCode == nodestatus.CodeDiskFailed {
-		notes = append(notes, encodeReported(newFinding(finding.NodeUnable, finding.Note, self.UnableReason, "")))
+		notes = append(notes, DiskNote(self.UnableReason))
 	}
 	byReason := map[nodestatus.Code][]*nodestatus.VIPStatus{}
 	for i := range s.VIPs {
@@ -38,6 +40,11 @@ func detailsToReport(s nodestatus.Status) (notes []nodestatus.ReportedFinding) {
 		notes = append(notes, ineligibilityNote(s.NodeInterface, reason, byReason[reason]))
 	}
 	return append(notes, weightedFaultNotes(s)...)
+}
+
+// DiskNote returns the note with which a voter tells its peers the error of its disk.
+func DiskNote(diskError string) nodestatus.ReportedFinding {
+	return encodeReported(newFinding(finding.NodeUnable, finding.Note, diskError, ""))
 }
 
 // reportedReason returns the reason that this node's renewals give for a group with a problem.

@@ -111,6 +111,7 @@ var explanations = []explanation{
 	{codesOf(finding.AddressGone), codes{nodestatus.CodeNotOperational}, sameNode},
 	{codesOf(finding.NodeSilent, finding.NodeUnable), codes{codeOwnerNotServing}, sameNode},
 	{codes{nodestatus.CodeDiskFailed}, codes{nodestatus.CodeLeaseBoundNotSaved, codeOf(finding.NotReady)}, sameNode},
+	{codesOf(finding.NodeUnable), codes{nodestatus.CodeWitnessFailing}, isDiskOfPeer},
 	{codes{nodestatus.CodeFenceDetached}, codes{nodestatus.IneligibleCode(election.UnfitKernelRefused)}, sameNode},
 	{codes{nodestatus.CodeManualVIP}, codes{nodestatus.IneligibleCode(election.UnfitManualAddress)}, sameNode},
 	{codes{nodestatus.CodeWitnessNotRegistered}, codesOf(finding.Witness), anySubject},

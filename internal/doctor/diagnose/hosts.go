@@ -60,7 +60,11 @@ func unableFinding(s nodestatus.Status, m nodestatus.MemberStatus) Finding {
 	case hasDetails:
 		f.Message = "node " + m.Name + " cannot write to its disk: " + details.Message
 		f.Advice = fmt.Sprintf(diskAdvice, m.Name)
+		if m.Address == s.Witness {
+			f.Advice = WitnessDiskAdvice
+		}
 	}
+	f.scope.failing = m.UnableCode
 	return f.about(m.Name)
 }
 

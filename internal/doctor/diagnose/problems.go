@@ -56,6 +56,8 @@ func problemFinding(node, witness string, p nodestatus.Problem) Finding {
 		f.scope.paths = []nodePair{{node, p.To}}
 	case p.Code == nodestatus.CodeWitnessNotRegistered:
 		f.scope.culprit = witness
+	case p.Code == nodestatus.CodeWitnessFailing:
+		f.scope.peers = []string{witness}
 	case p.Code == nodestatus.CodeDiskFailed:
 		f.Message = node + " " + p.Message
 		f.Advice = fmt.Sprintf(diskAdvice, node)

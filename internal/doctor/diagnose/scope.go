@@ -19,7 +19,7 @@ type scope struct {
 	lostGroups []string // the groups that the node cannot take over, for a finding without Groups
 	blocked    []string // the VIPs that a host setting makes unreachable
 
-	failing       nodestatus.Code // the kind of failure behind the findings "check" and "unfit"
+	failing       nodestatus.Code // the kind of failure behind the findings "check", "unfit" and "node-unable"
 	downInterface string          // the interface that makes the node ineligible, if that is known
 }
 
@@ -57,6 +57,11 @@ func breaksPath(cause, effect *Finding) bool {
 
 func isAmongPeers(cause, effect *Finding) bool {
 	return cause.To == "" && slices.Contains(effect.scope.peers, cause.Node)
+}
+
+// isDiskOfPeer is like isAmongPeers for a cause that is a failed disk.
+func isDiskOfPeer(cause, effect *Finding) bool {
+	return cause.scope.failing == nodestatus.CodeDiskFailed && isAmongPeers(cause, effect)
 }
 
 // isStandbyOfGroup is like isAmongPeers for a cause that affects only some groups.

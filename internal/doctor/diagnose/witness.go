@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/nodestatus"
@@ -11,13 +12,13 @@ import (
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
-// witnessName returns the name of the shared witness in this node's file, or "" if that is no member.
+// witnessName returns the name of the shared witness that this node uses, or "" if that is no member.
 func witnessName(s nodestatus.Status) string {
 	m, _ := slicesx.Find(s.Members, func(m nodestatus.MemberStatus) bool { return s.Witness != "" && m.Address == s.Witness })
 	return m.Name
 }
 
-// nodesWithOtherWitness returns the running nodes that were started with another `witness` than this one.
+// nodesWithOtherWitness returns the running nodes that use another `witness` than this one.
 func nodesWithOtherWitness(s nodestatus.Status) (names []string) {
 	for _, m := range s.Members {
 		if m.Alive && m.OtherWitness {
@@ -28,7 +29,7 @@ func nodesWithOtherWitness(s nodestatus.Status) (names []string) {
 }
 
 // isChangingWitness reports whether this node has registered with a witness that other nodes do not use yet.
-// Only their restart can give the cluster its fault tolerance back.
+// Only their reload can give the cluster its fault tolerance back.
 func isChangingWitness(s nodestatus.Status) bool {
 	return linkStateTo(s, s.Witness) == nodestatus.LinkOK && len(nodesWithOtherWitness(s)) > 0
 }
@@ -57,12 +58,49 @@ func otherWitnessFindings(s nodestatus.Status) []Finding {
 	}
 	f := newFinding(finding.Witness, voterLossSeverity(s),
 		fmt.Sprintf("%s runs with another `witness` than %s", s.Node, humanize.JoinTruncated(others)),
-		"set the current witness token on every node, and restart those that still run with the old one; on a pair, "+
-			"the VIPs are down during that restart")
+		"set the current witness token on every node, and reload those that still use the old one; adding or "+
+			"deleting `witness` needs a restart, during which the VIPs of a pair are down")
 	for _, m := range s.Members {
 		if isWitness(m) {
 			f.scope.peers = append(f.scope.peers, m.Name)
 		}
 	}
 	return []Finding{f.withCode(codeOtherWitness)}
+}
+
+// WitnessNeededReason returns why the reporting node must keep the shared witness that it uses, or "" if
+// the node has a majority without that witness. Only the voters count that have confirmed their readiness
+// within maxAge, because a host that has just failed still looks alive for a lease.
+func WitnessNeededReason(s nodestatus.Status, maxAge time.Duration) string {
+	if s.ClusterID == "" {
+		return NotReadyReason(s)
+	}
+	voters := s.AllVoters()
+	witness, hasVote := slicesx.Find(voters, func(m nodestatus.MemberStatus) bool { return m.Address == s.Witness })
+	if !hasVote {
+		return ""
+	}
+	self := findMember(s, s.Node)
+	if SpareVotes(self, withFailed(voters, witness.Name)) >= 0 {
+		return UnconfirmedVoterReason(s, maxAge)
+	}
+	var missing []string
+	for _, m := range voters {
+		if m.Name != witness.Name && !(IsWorkingVoter(m) && Reaches(self, m)) {
+			missing = append(missing, m.Name)
+		}
+	}
+	if len(missing) == 0 {
+		return "the quorum needs the old witness, because too few hosts vote"
+	}
+	return "the quorum needs the old witness while " + joinWithVerb(missing) + " unreachable or not ready"
+}
+
+// WitnessSwitchReason returns which running node has yet to switch to a new witness, or "" if none has.
+func WitnessSwitchReason(s nodestatus.Status) string {
+	m, found := slicesx.Find(s.Members, func(m nodestatus.MemberStatus) bool { return m.Alive && m.SwitchingWitness })
+	if !found {
+		return ""
+	}
+	return m.Name + " has not switched to the new witness yet; `quorate status` there shows why"
 }
