@@ -5,9 +5,10 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
+	"syscall"
 
 	"github.com/quorate/quorate/tests/e2e/lab"
+	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 // A fault is something that goes wrong on one host.
@@ -64,10 +65,12 @@ var faults = []fault{
 		cause: "bin/start.* not executable", fix: "chmod", keepsContact: true},
 	{name: "disk-full", prepare: (*host).addDisk,
 		inject: func(h *host) { h.must(h.disk.Fill()) }, repair: func(h *host) { h.must(h.disk.Unfill()) },
-		cause: "no space left|disk is nearly full", fix: "free (up )?space", keepsContact: true},
-	{name: "wrong-key", nodesOnly: true,
-		inject: func(h *host) { h.restartWithKey(h.site.newKey()) }, repair: func(h *host) { h.restartWithKey(h.site.key) },
-		cause: "different cluster key", fix: "copy the key_file"},
+		cause: "no space left", fix: "free (up )?space", keepsContact: true},
+	{name: "disk-read-only", prepare: (*host).addDisk,
+		inject: func(h *host) { h.must(h.disk.FailReadOnly()) }, repair: (*host).replaceDisk,
+		cause: "read-only file system", fix: "repair that disk", keepsContact: true},
+	{name: "wrong-key", inject: (*host).spoilKey, repair: (*host).repairKey,
+		cause: "different (cluster )?key", fix: "copy the key_file|witness forget"},
 	{name: "data-lost", inject: (*host).loseData, repair: (*host).rejoin,
 		cause: "data_dir|data directory", fix: "quorate remove|witness --token"},
 }
@@ -125,9 +128,35 @@ func (h *host) addDisk() {
 	h.dataDir = filepath.Join(mountPoint, "data")
 }
 
-func (h *host) restartWithKey(key string) {
+func (h *host) replaceDisk() {
+	h.must(h.daemon.Kill())
+	h.must(h.disk.Replace())
+	h.start()
+}
+
+// spoilKey restarts the host with a key that the others do not have.
+func (h *host) spoilKey() {
 	h.stop()
-	h.writeKey(key)
+	file := h.path("cluster.key")
+	if h.isWitness() {
+		file = must.Get(filepath.Glob(filepath.Join(h.dataDir, "clusters", "*", "keys")))(h.site.t)[0]
+	}
+	h.must(os.WriteFile(file, []byte(h.site.newKey()), 0o600))
+	h.start()
+}
+
+func (h *host) repairKey() {
+	if h.isWitness() {
+		h.site.await("the witness forgets the silent cluster", func() string {
+			if _, err := lab.RunCLI(h.site.t.Context(), h.site.binary, "witness", "forget", "prod", "--dir", h.dataDir); err != nil {
+				return err.Error()
+			}
+			return ""
+		})
+		return
+	}
+	h.stop()
+	h.writeKey(h.site.key)
 	h.start()
 }
 
@@ -144,8 +173,8 @@ func (h *host) rejoin() {
 		return
 	}
 	h.site.readToken()
-	for _, node := range slices.Backward(h.site.hosts) {
-		node.restart()
-		node.awaitSafeToStop()
+	for _, node := range h.site.hosts {
+		node.writeConfig()
+		node.must(syscall.Kill(node.daemon.Pid(), syscall.SIGHUP))
 	}
 }

@@ -18,8 +18,15 @@ func (s *site) transcript() string {
 	for _, m := range masks {
 		text = m.pattern.ReplaceAllString(text, m.replacement)
 	}
+	if readOnlyError.MatchString(text) {
+		// Which write fails, and whether the node misses log entries, depends on whether it was the leader.
+		text = readOnlyError.ReplaceAllString(text, "...: read-only file system")
+		text = strings.NewReplacer(", catching up", "", "  catching up", "").Replace(text)
+	}
 	return alignTables(text)
 }
+
+var readOnlyError = regexp.MustCompile(`\w+ \S+: read-only file system`)
 
 // masks remove times, identifiers, the Raft leader, and what depends on the kernel and the init system.
 var masks = []struct {
@@ -29,7 +36,7 @@ var masks = []struct {
 	{regexp.MustCompile(`; fence bpf.*`), "; ..."},
 	{regexp.MustCompile(`(?m)^(web  +\S+  +\S.*?  +)\S.*?(  10\.0\.0\.200/24)`), "$1...  ...  ...$2"},
 	{regexp.MustCompile(`(?m)(:7950  +)leader(, |$)`), "$1"},
-	{regexp.MustCompile(`instance [0-9a-f]{8}`), "instance ..."},
+	{regexp.MustCompile(`(instance|forget) [0-9a-f]{8}`), "$1 ..."},
 	{regexp.MustCompile(`in the cluster of n\d \(\S+\)`), "in the cluster of NODE"},
 	{regexp.MustCompile("(`quorate remove n.` on) n."), "$1 NODE"},
 	{regexp.MustCompile("run `systemctl (?:enable --now|(re)start) quorate`"), "${1}start the daemon"},

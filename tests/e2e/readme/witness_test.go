@@ -53,6 +53,30 @@ func TestTwoHostsAndAWitness(t *testing.T) {
 	}
 }
 
+// TestReplaceWitness follows the guide on an imported pair, first to a new address of the witness and then
+// to a new host. The client must not notice either change, and the new witness must then decide a failover.
+func TestReplaceWitness(t *testing.T) {
+	s := newSite(t, 4)
+	s.install(t)
+	s.importPair(t, "logger $3")
+	s.run(t, "n4", "dpkg -i quorate_*_amd64.deb")
+	client := s.startClient(t)
+	owner := s.waitOwner(t)
+
+	for _, section := range []string{"Change the address of the witness", "Replace the witness"} {
+		s.follow(t, "witness.md", section)
+		client.check(t, section)
+		s.waitHealthy(t, 3)
+	}
+	if st, text := s.hosts["n1"].status(); st.Witness != "10.0.0.4:7950" || len(st.Members) != 3 {
+		t.Errorf("the status after the replacement is %s, want two hosts and the witness at 10.0.0.4:7950", text)
+	}
+	s.hosts[owner].crash(t, "quorate")
+	time.Sleep(longLease) // the kernel serves the VIP until the lease expires
+	s.ban(owner, "the end of its lease")
+	must.Do(t, s.checkOwner(t, "the crash of "+owner, notN3...))
+}
+
 // TestWitnessReportsReadiness runs the witness's commands straight after its first start. A wrapper
 // delays the start, as a slow host would.
 func TestWitnessReportsReadiness(t *testing.T) {

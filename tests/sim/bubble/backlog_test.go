@@ -200,7 +200,7 @@ func TestSnapshotCompletesBacklog(t *testing.T) {
 		},
 		"the disk is full for a while": func(c *testCluster, leader *host) {
 			c.witness.diskFull.Store(true)
-			commitLarge(c, leader, backlog.GuaranteedSize)
+			c.editDocument(leader, func(doc *fsm.Document) { doc.Checks = bulkyChecks() })
 			c.run(10 * time.Second)
 			c.wantIdle(time.Minute)
 			c.witness.diskFull.Store(false)

@@ -30,10 +30,12 @@ type testCluster struct {
 	net      *network
 	hosts    []*host
 	founders int            // number of hosts that bootstrap the cluster; the others join
-	witness  *sharedWitness // nil if the cluster has no shared witness
+	witness  *sharedWitness // the one in the hosts' files; nil if the cluster has no shared witness
 	lease    time.Duration  // lease of all hosts; if zero, the constants lease and renew apply
 	keys     peerlink.Keys
 	rekeys   bool // the hosts use key files, so that the key can be rotated
+	// witnesses includes those that have been replaced.
+	witnesses []*sharedWitness
 	// autoRejoin sets auto_rejoin on every host.
 	autoRejoin bool
 	slowDisks  atomic.Bool
@@ -79,7 +81,7 @@ func newCluster(t *testing.T, n int, seed uint64) *testCluster {
 	}
 	base := memoryDir(t)
 	for i := range n {
-		k := newKernel(c.checker, i, c.jitter(time.Second, time.Hour), 1+(c.rng.Float64()-0.5)*0.008)
+		k := newKernel(c.checker, i, c.jitter(time.Second, time.Hour), c.randomClockRate())
 		c.hosts = append(c.hosts, &host{
 			c:       c,
 			i:       i,
@@ -140,6 +142,9 @@ func (c *testCluster) peersOf(h *host) (peers []netip.AddrPort) {
 func (c *testCluster) jitter(lo, hi time.Duration) time.Duration {
 	return lo + time.Duration(c.rng.Int64N(int64(hi-lo)))
 }
+
+// randomClockRate returns the speed of a machine's clock, which is off by up to 0.4%.
+func (c *testCluster) randomClockRate() float64 { return 1 + (c.rng.Float64()-0.5)*0.008 }
 
 func (c *testCluster) chance(p float64) bool { return c.rng.Float64() < p }
 
@@ -327,8 +332,8 @@ func (c *testCluster) tearDown() {
 			<-p.ended
 		}
 	}
-	if c.witness != nil {
-		c.witness.kill()
+	for _, w := range c.witnesses {
+		w.kill()
 	}
 	c.net.close()
 	time.Sleep(time.Minute)

@@ -37,8 +37,8 @@ var faults = []fault{
 	{"network conditions", 2, func(c *testCluster, _ *host) { c.randomizeConditions() }},
 }
 
-// fault injects one random fault. Half of the time it picks a host that serves a VIP, and otherwise
-// any host.
+// fault injects one random fault. A shared witness gets one in three. Half of the others hit a host
+// that serves a VIP, and the rest any host.
 func (c *testCluster) fault() {
 	total := 0
 	for _, f := range faults {
@@ -49,10 +49,14 @@ func (c *testCluster) fault() {
 	if k := c.checker.holder(vips[c.rng.IntN(len(vips))]); k != nil && c.chance(0.5) {
 		h = c.hostOf(k)
 	}
+	c.stats.faults++
+	if c.witness != nil && c.chance(1.0/3) {
+		c.witness.fault(h)
+		return
+	}
 	for _, f := range faults {
 		if at -= f.weight; at < 0 {
 			c.checker.tracef("FAULT %s, %s", f.name, h.name())
-			c.stats.faults++
 			f.do(c, h)
 			return
 		}
@@ -302,6 +306,9 @@ func (c *testCluster) heal() {
 	c.net.healAll()
 	c.net.setConditions(conditions{})
 	c.due = nil
+	if c.witness != nil {
+		c.witness.repair()
+	}
 	for _, h := range c.hosts {
 		if h.proc == nil {
 			h.start()

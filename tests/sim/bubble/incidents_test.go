@@ -129,19 +129,16 @@ func TestSettledClusterIsIdle(t *testing.T) {
 // check on every host, and waits until no group has an owner.
 func (c *testCluster) failServiceEverywhere() {
 	raft := c.leader().proc.member.Raft()
-	doc := raft.State().Document
-	doc.Checks = []fsm.Check{
-		{Name: "proxy", TCP: "127.0.0.1:80", Interval: time.Second, Timeout: time.Second / 2, Rise: 1, Fall: 1},
-	}
-	doc.Groups = slicesx.Map(doc.Groups, func(g fsm.Group) fsm.Group {
-		g.Checks = []string{"proxy"}
-		g.WhenAllFail = fsm.AllFailRelease
-		return g
+	c.editDocument(c.leader(), func(doc *fsm.Document) {
+		doc.Checks = []fsm.Check{
+			{Name: "proxy", TCP: "127.0.0.1:80", Interval: time.Second, Timeout: time.Second / 2, Rise: 1, Fall: 1},
+		}
+		doc.Groups = slicesx.Map(doc.Groups, func(g fsm.Group) fsm.Group {
+			g.Checks = []string{"proxy"}
+			g.WhenAllFail = fsm.AllFailRelease
+			return g
+		})
 	})
-	replace := fsm.Replace{Document: doc, Seen: raft.State().Document.Revision}
-	if err := raft.Propose(c.t.Context(), fsm.Command{Replace: &replace}); err != nil {
-		c.fail("adding a health check failed: %v", err)
-	}
 	c.run(time.Second)
 	for _, h := range c.hosts {
 		h.proc.member.Agent().Post(core.CheckResult{Check: "proxy", Reason: "connection refused"})
@@ -149,6 +146,17 @@ func (c *testCluster) failServiceEverywhere() {
 	c.await("the groups to be released", settleBound, func() bool {
 		return !slices.ContainsFunc(groups, func(g string) bool { return !raft.State().Assignments[g].Owner.IsZero() })
 	})
+}
+
+// editDocument makes the leader commit a changed cluster configuration.
+func (c *testCluster) editDocument(leader *host, edit func(*fsm.Document)) {
+	raft := leader.proc.member.Raft()
+	doc := raft.State().Document
+	edit(&doc)
+	replace := fsm.Replace{Document: doc, Seen: doc.Revision}
+	if err := raft.Propose(c.t.Context(), fsm.Command{Replace: &replace}); err != nil {
+		c.fail("changing the cluster configuration failed: %v", err)
+	}
 }
 
 // wantIdle fails the test if the term or the log of a running host changes within the duration d.
@@ -239,48 +247,4 @@ func TestJoinBesideWitnessReportsNoFault(t *testing.T) {
 		}
 		c.wantNoFalseFault("the join", 20*time.Second)
 	})
-}
-
-// TestReplaceWitness follows docs/witness.md, with the leader and with the follower as the first host.
-func TestReplaceWitness(t *testing.T) {
-	for _, address := range []string{"10.0.0.99:7950", "10.0.0.98:7950"} {
-		for _, leaderFirst := range []bool{true, false} {
-			t.Run(fmt.Sprintf("%s/leader first=%t", address, leaderFirst), func(t *testing.T) {
-				if !leaderFirst {
-					tier.Long(t)
-				}
-				forEachPair(t, func(c *testCluster, w *sharedWitness) {
-					c.form()
-					c.awaitThreeVoters()
-					order := []*host{c.leader(), c.otherHost(c.leader())}
-					if !leaderFirst {
-						slices.Reverse(order)
-					}
-					replaceWitness(c, w, netip.MustParseAddrPort(address), order)
-				})
-			})
-		}
-	}
-}
-
-func replaceWitness(c *testCluster, w *sharedWitness, address netip.AddrPort, order []*host) {
-	hasMoved := address != w.at
-	w.kill()
-	w.at = address
-	w.dir += "-new"
-	w.start()
-	for _, h := range order {
-		h.stopAndWait()
-		h.start()
-		if hasMoved && h == order[1] {
-			c.run(c.jitter(2*time.Second, 20*time.Second))
-			if err := order[0].proc.member.Agent().Remove(c.t.Context(), core.Removal{Node: "witness"}); err != nil {
-				c.fail("removing the old witness failed: %v", err)
-			}
-		}
-		h.statusWait(func() {})
-	}
-	if s := order[1].status(); diagnose.FaultTolerance(s.AllVoters()) != 1 {
-		c.fail("after the last wait, the members are %+v, want them to tolerate a failure", s.Members)
-	}
 }

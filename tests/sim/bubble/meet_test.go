@@ -125,7 +125,7 @@ var meetings = []struct {
 func (c *testCluster) recover(h *host) {
 	c.await(h.name()+" to exit", stopBound, h.proc.exited)
 	if c.witness != nil {
-		running := c.witness.cancel != nil
+		running := c.witness.proc != nil
 		if forgotten, err := c.abandonAtWitness(h); err != nil || forgotten != running {
 			c.fail("Abandon() on %s = %t, %v; want %t, nil", h.name(), forgotten, err, running)
 		}

@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
 )
 
@@ -61,7 +60,7 @@ func failOneOfAPair(t *testing.T, diskFull bool) {
 	fails := 0
 	forEachPair(t, func(c *testCluster, w *sharedWitness) {
 		w.diskFull.Store(diskFull)
-		c.net.extraLatency[w.at.Addr()] = time.Duration(c.oneOf(0, 1, 5, 20) * float64(time.Millisecond))
+		c.net.setExtraLatency(w.at.Addr(), time.Duration(c.oneOf(0, 1, 5, 20))*time.Millisecond)
 		if c.seed%2 == 1 {
 			c.randomizeDisks()
 		}
@@ -78,11 +77,11 @@ func failOneOfAPair(t *testing.T, diskFull bool) {
 			lost = cmp.Or(c.leader(), lost)
 			left := c.hosts[1-lost.i]
 			proposer := lost.proc.member
+			cmd := c.idleCommand(lost)
 			for range 4 {
 				at := c.jitter(0, 20*time.Millisecond)
 				go func() {
 					time.Sleep(at)
-					cmd := fsm.Command{Drain: &fsm.Drain{Node: proposer.Self().ID}}
 					_ = proposer.Raft().Propose(context.Background(), cmd)
 				}()
 			}
