@@ -52,8 +52,10 @@ func (h *host) witnessMembers() []fsm.Node {
 // awaitWitness waits until c.witness is the only witness, and both hosts of a pair count on its vote.
 func (c *testCluster) awaitWitness() {
 	c.t.Helper()
+	// No node can join for a minute after a key rotation that was interrupted.
+	const bound = rejoinBound + time.Minute
 	for _, h := range c.hosts {
-		c.await(fmt.Sprintf("%s to count on %s alone", h.name(), c.witness.name), 2*rejoinBound, func() bool {
+		c.await(fmt.Sprintf("%s to count on %s alone", h.name(), c.witness.name), bound, func() bool {
 			c.run(50 * time.Millisecond)
 			s := h.status()
 			members := h.witnessMembers()
