@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/quorate/quorate/election/gossip"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/token"
@@ -79,14 +80,18 @@ func (w *witnessClient) removeOld(ctx context.Context, st *fsm.State, old, succe
 // isUsedByMajority reports whether the running hosts that agree with this node about the witness are a
 // majority of the voters. In a pair, both hosts have then switched. Hosts with different witnesses
 // cannot both have such a majority, so successive leaders do not undo each other's changes.
-//
-// A host agrees unless it names another witness. It may have none, or run a release that does not say.
 func (w *witnessClient) isUsedByMajority() bool {
 	return w.raft.VoterLog().Last.MajorityMatches(func(id fsm.InstanceID) bool {
 		if _, isSharedWitness := w.witnessMeta(id); isSharedWitness {
 			return false
 		}
 		meta, isRunning := w.nodeMeta(id)
-		return isRunning && (!w.hasOtherWitness(meta) || meta.Witness == witnessChecksum(token.Witness{}))
+		return isRunning && !w.namesOtherWitness(meta)
 	})
+}
+
+// namesOtherWitness reports whether the node that publishes meta uses a witness that this node does not.
+// It is false for a node that has none, or runs a release that does not say.
+func (w *witnessClient) namesOtherWitness(meta gossip.Meta) bool {
+	return w.hasOtherWitness(meta) && meta.Witness != witnessChecksum(token.Witness{})
 }

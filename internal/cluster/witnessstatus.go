@@ -62,6 +62,12 @@ func (w *witnessClient) describeRegistration(s *nodestatus.Status) {
 	}
 }
 
+// forgetAdvice returns the repair for a witness that knows this cluster under another key.
+func (w *witnessClient) forgetAdvice() string {
+	return fmt.Sprintf("if all nodes are up and have the same cluster key, run `quorate witness forget %s` "+
+		"on the witness host; the witness then rejoins", w.raft.Cluster().Short())
+}
+
 // problem returns what the last registration has shown to be wrong, or zero. name is the name of the
 // witness if it is a member. The caller must hold w.mu.
 func (w *witnessClient) problem(name string) (p nodestatus.Problem) {
@@ -80,8 +86,7 @@ func (w *witnessClient) problem(name string) (p nodestatus.Problem) {
 			p.To = name
 		}
 		if errors.Is(w.registerErr, witness.ErrOtherClusterKey) {
-			p.Hint = fmt.Sprintf("if all nodes are up and have the same cluster key, run `quorate witness forget %s` "+
-				"on the witness host; the witness then rejoins", w.raft.Cluster().Short())
+			p.Hint = w.forgetAdvice()
 		}
 	case w.info.Problem != "":
 		p.Code = nodestatus.CodeWitnessFailing

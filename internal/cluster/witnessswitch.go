@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -150,6 +151,9 @@ func (w *witnessClient) describeSwitch(s *nodestatus.Status) {
 	}
 	if obstacle := w.next.switchObstacle(w.token(), *s); obstacle != "" {
 		p.Message += ": " + obstacle
+	}
+	if errors.Is(w.next.err, witness.ErrOtherClusterKey) { // the cluster has used it before a key rotation
+		p.Hint = w.forgetAdvice()
 	}
 	s.AppendProblems(p)
 }

@@ -206,6 +206,28 @@ func TestSwitchWaitsForOtherHost(t *testing.T) {
 	})
 }
 
+// TestRotationWaitsForReplacement checks that no key rotation leaves the new witness with outdated keys,
+// whether a host has yet to switch to it, or has switched alone.
+func TestRotationWaitsForReplacement(t *testing.T) {
+	forEachPair(t, func(c *testCluster, _ *sharedWitness) {
+		first, second := c.formPair()
+		c.witness = c.startWitness()
+		c.reloadWitness(first)
+		for _, delay := range []time.Duration{time.Millisecond, 5 * time.Second} {
+			c.run(delay)
+			_, err := second.proc.member.RotateKey(c.t.Context())
+			if want := "the witness is being replaced"; err == nil || !strings.Contains(err.Error(), want) {
+				c.fail("RotateKey() %v after the first reload = %v, want an error with %q", delay, err, want)
+			}
+		}
+		c.reloadWitness(second)
+		c.awaitWitness()
+		if _, err := second.proc.member.RotateKey(c.t.Context()); err != nil {
+			c.fail("RotateKey() after the replacement = %v, want nil", err)
+		}
+	})
+}
+
 // TestReplacementKeepsDedicatedWitness checks that the leader removes only the shared witness.
 func TestReplacementKeepsDedicatedWitness(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
