@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/raftentry"
+	"github.com/quorate/quorate/internal/util/syncx"
 )
 
 // A node that installs a leader's snapshot must discard its log, unless the log contains the
@@ -28,8 +29,8 @@ type position = raftentry.Position
 
 // staleEntries is the state for discarding the entries that a snapshot has made stale.
 type staleEntries struct {
-	// A semaphore that keeps an append from running while stale entries are found or deleted.
-	writing chan struct{}
+	// mu keeps an append from running while stale entries are found or deleted.
+	mu syncx.ChanMutex
 	// The entries up to this index are stale but still on disk; zero if there are none.
 	hiddenThrough atomic.Uint64
 	// The index at which hashicorp/raft believes that the log ends, if the log was discarded beyond
@@ -40,14 +41,11 @@ type staleEntries struct {
 }
 
 func newStaleEntries() *staleEntries {
-	s := &staleEntries{writing: make(chan struct{}, 1)}
+	s := &staleEntries{mu: syncx.NewChanMutex()}
 	s.stored.Store(&position{})
 	s.restored.Store(&position{})
 	return s
 }
-
-func (s *staleEntries) lock()   { s.writing <- struct{}{} }
-func (s *staleEntries) unlock() { <-s.writing }
 
 // onSnapshot records a durable snapshot. A local snapshot can finish after a newer one from the
 // leader, and is then ignored.
@@ -124,8 +122,8 @@ func (s *stores) hideStaleAtStartup(snapshot raft.SnapshotMeta, state *fsm.State
 // onRestore discards the entries that the newest snapshot makes stale. It is called when the state
 // machine adopts that snapshot. Until then Raft may still need them, because a restore can fail.
 func (s *stores) onRestore() error {
-	s.stale.lock()
-	defer s.stale.unlock()
+	s.stale.mu.Lock()
+	defer s.stale.mu.Unlock()
 	snapshot := s.stale.stored.Load()
 	through, err := s.hideStale(*snapshot)
 	if err != nil {
@@ -141,7 +139,7 @@ func (s *stores) onRestore() error {
 }
 
 // deleteStale deletes the hidden entries in one transaction. While Raft runs, the caller must hold
-// the lock of s.stale.
+// s.stale.mu.
 func (s *stores) deleteStale() error {
 	through := s.stale.hiddenThrough.Load()
 	if through == 0 {
@@ -161,8 +159,8 @@ func (s *stores) deleteStale() error {
 // appendEntries writes entries to the log, after deleting any stale ones. At the next start, new
 // entries could otherwise be mistaken for a part of the stale log.
 func (s *stores) appendEntries(entries []*raft.Log) error {
-	s.stale.lock()
-	defer s.stale.unlock()
+	s.stale.mu.Lock()
+	defer s.stale.mu.Unlock()
 	// Only a leader would append after the discarded entries, and this node cannot win an election
 	// with them unless a voter has lost its log.
 	if len(entries) > 0 && s.stale.isCachedOnly(entries[0].Index-1) {
