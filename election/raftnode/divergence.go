@@ -18,6 +18,10 @@ import (
 // knows to be committed, or from one that this node has with the same index and term. Requests from
 // a deposed leader are ignored, because they can legitimately differ.
 //
+// If this node's log ended in the leader's own term at startup, then all of that log came from the
+// leader, and no entry may differ. Truncating the log would hide that the term has had two leaders,
+// and the voter would wait for ever to replay the entries that are gone.
+//
 //quorate:rule detect-diverged-log
 func (n *Node) checkDivergence(a *raft.AppendEntriesRequest) error {
 	r := n.raft.Load()
@@ -38,9 +42,10 @@ func (n *Node) checkDivergence(a *raft.AppendEntriesRequest) error {
 		sameChecksum := len(e.Extensions) > 0 && bytes.Equal(own.Extensions, e.Extensions)
 		sameContent := own.Type == e.Type && bytes.Equal(own.Data, e.Data)
 		same := own.Term == e.Term && (sameContent || sameChecksum)
-		if !same && (own.Term == e.Term || e.Index <= committed) {
+		isLeadersLog := n.stores.atStart.LastTerm == a.Term && r.CurrentTerm() == a.Term
+		if !same && (own.Term == e.Term || e.Index <= committed || isLeadersLog) {
 			return fmt.Errorf("the Raft log has diverged: entry %d on this node (term %d) differs from that of the "+
-				"leader %s (term %d). A voter lost committed entries, usually because the witness's disk was "+
+				"leader %s (term %d). A voter lost committed entries, usually because a machine or the witness was "+
 				"restored from an older copy. The cluster continues with the leader's log and without this node's "+
 				"later entries. To accept that, delete %s on this host, run `quorate remove` for this node on "+
 				"another node, and start quorate. To keep this node's state instead, run `quorate recover` on this "+

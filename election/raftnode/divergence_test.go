@@ -85,6 +85,44 @@ func TestDivergedLogIsDetected(t *testing.T) {
 	}
 }
 
+// All three disks are restored from copies of different ages. The two older ones elect a leader in a term
+// of which the newest copy already has entries. The first entry that differs has an older term there, and
+// looks like one that was never committed.
+func TestSecondLeaderOfTermIsDetected(t *testing.T) {
+	withLAN(t, 3, func(t *testing.T, l *lan) {
+		a, b, c := l.hosts[0], l.hosts[1], l.hosts[2]
+		l.form()
+		backups := map[*host]*raft.InmemStore{a: backupStore(t, a), b: backupStore(t, b)}
+		drain := fsm.Command{Drain: &fsm.Drain{Node: a.self.ID, Drained: true}}
+		l.propose(a, drain)
+		must.Do(t, a.stop())
+		_ = b.Campaign(t.Context())
+		waitUntil(t, "n2 leads", func() bool { return b.Leader().Self })
+		l.propose(b, drain)
+		time.Sleep(time.Second)
+		term := c.State().Term
+		must.Do(t, errors.Join(b.stop(), c.stop()))
+
+		for h, backup := range backups {
+			h.log = backup
+			h.term = backup
+		}
+		l.start(0)
+		l.start(1)
+		_ = a.Campaign(t.Context())
+		waitUntil(t, "n1 leads", func() bool { return a.Leader().Self })
+		if got := a.Leader().Term; got != term {
+			t.Fatalf("the restored nodes have a leader in term %d, want term %d again", got, term)
+		}
+		l.start(2)
+		time.Sleep(5 * time.Second)
+		if err := c.stop(); err == nil || !strings.Contains(err.Error(), "has diverged") {
+			t.Errorf("Run() on the node with the newest copy = %v, want a \"has diverged\" error", err)
+		}
+		c.stop = nil
+	})
+}
+
 // hashicorp/raft would adopt any term, and no leader can be elected after the highest one.
 func TestCheckReplyTerm(t *testing.T) {
 	for replyTerm, ok := range map[uint64]bool{
