@@ -121,14 +121,11 @@ func (s section) checkRefs(key string, names []string, indexes map[string]int, n
 // join, as during a migration from keepalived. Apply does not call CheckNodes, because a
 // configuration remains valid after one of its nodes is removed.
 func (s *State) CheckNodes(d Document) error {
-	members := map[string]bool{}
-	for _, n := range s.Nodes {
-		members[n.Name] = true
-	}
 	active := map[string]uint8{}
 	for _, g := range s.Document.Groups {
 		maps.Copy(active, g.Priority)
 	}
+	members := s.nodeNames()
 	for _, g := range d.Groups {
 		for _, name := range slices.Sorted(maps.Keys(g.Priority)) {
 			if _, named := active[name]; !named && !members[name] {
@@ -138,6 +135,28 @@ func (s *State) CheckNodes(d Document) error {
 		}
 	}
 	return nil
+}
+
+// AbsentNodes returns the sorted names that the priorities of d list, but that no node of the cluster has.
+func (s *State) AbsentNodes(d Document) []string {
+	members := s.nodeNames()
+	absent := map[string]bool{}
+	for i := range d.Groups {
+		for name := range d.Groups[i].Priority {
+			if !members[name] {
+				absent[name] = true
+			}
+		}
+	}
+	return slices.Sorted(maps.Keys(absent))
+}
+
+func (s *State) nodeNames() map[string]bool {
+	names := map[string]bool{}
+	for _, n := range s.Nodes {
+		names[n.Name] = true
+	}
+	return names
 }
 
 // validate reports the problems of a group. seen holds the addresses, routes and rules of earlier

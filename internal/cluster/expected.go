@@ -24,6 +24,17 @@ func (m *Member) describeExpectedNodes(s *nodestatus.Status) {
 	s.AwaitedSuccessors = awaitedSuccessors(m.raft.State(), peers, time.Now())
 }
 
+// AwaitedPeers returns how many of the hosts in `peers` are not nodes of the cluster.
+func (m *Member) AwaitedPeers() (n int) {
+	nodes := fsm.SortedByName(m.raft.State().Nodes)
+	for _, peer := range *m.peers.Load() {
+		if !slices.ContainsFunc(nodes, func(node fsm.Node) bool { return node.Address == peer }) {
+			n++
+		}
+	}
+	return n
+}
+
 // awaitedSuccessors returns the names of the nodes that auto_rejoin has removed, and in whose place
 // no node has joined.
 func awaitedSuccessors(st *fsm.State, peers []netip.AddrPort, now time.Time) (names []string) {
