@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"log/slog"
 	"net"
 	"os"
 	"os/user"
@@ -17,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -195,5 +197,31 @@ func TestRunFails(t *testing.T) {
 	must.Do(t, s.Close())
 	if err := s.Run(t.Context()); !errors.Is(err, net.ErrClosed) {
 		t.Errorf("Run() on a closed socket = %v, want net.ErrClosed", err)
+	}
+}
+
+func TestDeletedSocketIsCreatedAgain(t *testing.T) {
+	t.Parallel()
+	path := filepath.Join(t.TempDir(), "s")
+	l, _, err := listenForGroup(path, "no-such-group-here")
+	must.Do(t, err)
+	s := &socket{path: path, group: "no-such-group-here", log: slog.New(slog.DiscardHandler), listener: l}
+	accepted := make(chan error, 1)
+	go func() {
+		conn, err := s.Accept()
+		if err == nil {
+			err = conn.Close()
+		}
+		accepted <- err
+	}()
+	must.Do(t, os.Remove(path))
+	eventually.True(t, "the socket accepts a connection again", socketCheckInterval, func() bool {
+		conn, err := net.Dial("unix", path)
+		return err == nil && conn.Close() == nil
+	})
+	must.Do(t, <-accepted)
+	must.Do(t, s.Close())
+	if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("Lstat() of the socket after Close = %v, want that it does not exist", err)
 	}
 }

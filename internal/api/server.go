@@ -74,7 +74,7 @@ func Listen(path string, agent Agent, opts Options) (*Server, error) {
 		opts.Log.Warn("only the daemon's user can use the socket", "socket", path, "error", warning)
 	}
 	operators := handler{agent: agent, opts: opts, clientAccess: socketAccess}
-	s := &Server{opts.Log, []endpoint{{userListener{l}, operators.mux()}}}
+	s := &Server{opts.Log, []endpoint{{&socket{path: path, group: socketGroup, log: opts.Log, listener: l}, operators.mux()}}}
 	if _, err := user.LookupGroup(readGroup); err != nil {
 		return s, nil
 	}
@@ -88,7 +88,8 @@ func Listen(path string, agent Agent, opts Options) (*Server, error) {
 		return s, nil
 	}
 	readers := handler{agent: newThrottledAgent(agent), opts: opts, clientAccess: fixedAccess(accessReader)}
-	s.endpoints = append(s.endpoints, endpoint{userListener{l}, readers.mux()})
+	readOnly := &socket{path: path, group: readGroup, log: opts.Log, listener: l}
+	s.endpoints = append(s.endpoints, endpoint{readOnly, readers.mux()})
 	return s, nil
 }
 
