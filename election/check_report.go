@@ -9,6 +9,9 @@ type CheckReport struct {
 	Subject CheckSet
 	// OtherRole is true unless all health checks that select a role are known to pass.
 	OtherRole bool
+	// Pending is true if the sender counts a health check as failing only because it has no result yet.
+	// Releases up to and including 652d8874 ignore it.
+	Pending bool
 }
 
 // A CheckTrend tells the leader whether a move would take a group to a node that is better off. It

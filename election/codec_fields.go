@@ -133,7 +133,7 @@ func (w *wireCodec) groupWithoutSince(g *GroupState) {
 		codeInt(w, 1, &g.Service)
 		codeInt(w, 1, &g.Checks.Trend)
 		codeInt(w, 2, &g.Checks.Subject)
-		w.flags(&g.Checks.OtherRole, &g.StartFailed)
+		w.flags(&g.Checks.OtherRole, &g.StartFailed, &g.Checks.Pending)
 	}
 }
 

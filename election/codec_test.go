@@ -41,7 +41,7 @@ func sampleRenewal(groups int) Renewal {
 		if g := &r.Groups[i]; i%3 == 2 { // the other groups lack the optional fields
 			g.Service = ServicePhase(i % 8)
 			g.StartFailed = i%2 == 0
-			g.Checks = CheckReport{Trend: TrendFailing, Subject: CheckAt(i), OtherRole: i%5 == 0}
+			g.Checks = CheckReport{Trend: TrendFailing, Subject: CheckAt(i), OtherRole: i%5 == 0, Pending: i%7 == 0}
 		}
 	}
 	return r
@@ -360,6 +360,7 @@ func TestDigestMismatch(t *testing.T) {
 		"service":          func(r *Renewal) { r.Groups[1].Service = ServiceStopping },
 		"start failed":     func(r *Renewal) { r.Groups[1].StartFailed = true },
 		"other role":       func(r *Renewal) { r.Groups[1].Checks.OtherRole = true },
+		"pending":          func(r *Renewal) { r.Groups[1].Checks.Pending = true },
 		"check subject":    func(r *Renewal) { r.Groups[2].Checks.Subject++ },
 		"since":            func(r *Renewal) { r.Groups[1].Since++ },
 		"zero since":       func(r *Renewal) { r.Groups[1].Since = 0 },

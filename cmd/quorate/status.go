@@ -72,6 +72,7 @@ while fewer than three nodes vote although peers and the witness name three or m
 voters are changing, and while a node that auto_rejoin removed has no successor. It waits while a
 VIP is about to come up, and while stopping an owner would take its VIPs down, or move them from a
 healthy node to one that fails a health check, unless priorities, roles or drains leave no standby.
+It waits while a node would not come back after a restart, for example because its file is invalid.
 A voter counts as ready only once it has said so after the command began, which can take a lease.
 The command waits for a node that is switching to another witness, but not for the witness while
 only some nodes have its token.
@@ -239,9 +240,9 @@ func isVerdictPending(st nodestatus.Status) bool {
 }
 
 // waitReason returns the condition to wait for before stopping a node, or "". With --wait, that
-// includes the connections that the reporting node keeps although it is not drained, and a pending
-// switch to another witness. Without the flag it does not, because scripts check the reason before
-// they drain the node or repair its file.
+// includes the connections that the reporting node keeps although it is not drained, a node that would
+// not come back after a restart, and a pending switch to another witness. Without the flag it does not,
+// because scripts check the reason before they drain the node or repair its file.
 func waitReason(st nodestatus.Status, waiting bool) string {
 	reason := diagnose.WaitReason(st)
 	if reason != "" || !waiting {
@@ -250,5 +251,5 @@ func waitReason(st nodestatus.Status, waiting bool) string {
 	if slices.ContainsFunc(st.VIPs, func(v nodestatus.VIPStatus) bool { return v.OldConnections != nil }) {
 		return diagnose.KeptConnectionsReason(st.Node)
 	}
-	return diagnose.WitnessSwitchReason(st)
+	return cmp.Or(diagnose.RestartReason(st), diagnose.WitnessSwitchReason(st))
 }

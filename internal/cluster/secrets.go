@@ -74,6 +74,23 @@ func (s *Secrets) credentials(keys peerlink.Keys) (peerlink.Credentials, error) 
 	return keys.Credentials(s.self)
 }
 
+// CheckFiles returns an error unless a daemon could start with the key and TLS files that cfg names, and
+// would be accepted by the nodes that accept this one.
+func (s *Secrets) CheckFiles(cfg *config.Config) error {
+	next, err := OpenSecrets(cfg, s.self)
+	if err != nil {
+		return err
+	}
+	keys, creds := s.current()
+	switch {
+	case !next.keys.CanReplace(keys):
+		return fmt.Errorf("key_file %s differs from the active key (%s)", cfg.KeyFile, keys[0].Fingerprint())
+	case s.tls != nil && next.tls != nil && !next.creds.CanReplace(creds):
+		return fmt.Errorf("tls.ca %s is a different CA than the active one", cfg.TLS.CA)
+	}
+	return nil
+}
+
 // ReloadTask returns a task function that periodically reloads the key and certificate files.
 func (s *Secrets) ReloadTask(log *slog.Logger) func(context.Context) error {
 	var limiter loglimit.Limiter

@@ -28,6 +28,7 @@ import (
 type liveNode struct {
 	*node
 	reloader     *reloader
+	restart      *restartChecker
 	keepalived   keepalivedFinder
 	hookPrograms hookProgramMonitor
 
@@ -44,6 +45,7 @@ type liveNode struct {
 func newLiveNode(opt Options, compareDocument func(*config.Config) []string) *liveNode {
 	n := &liveNode{node: newNode(opt), keepalived: keepalivedFinder{scan: keepalived.RunningAddresses}}
 	n.hookPrograms.node = n.node
+	n.restart = newRestartChecker(opt.Config, opt.Load)
 	n.reloader = &reloader{node: n, compareDocument: compareDocument, active: *opt.Config}
 	return n
 }
@@ -129,6 +131,7 @@ func (n *liveNode) liveTasks() []cluster.Task {
 		{Name: "answers", Run: n.lan.ProbeRemoteVIPs(n.agent.Status)},
 		{Name: "http", Run: n.web.Run},
 		{Name: "configuration file", Run: n.reloader.run},
+		{Name: "restart check", Run: n.restart.run},
 		{Name: "hook programs", Run: n.hookPrograms.run},
 		{Name: "watches", Run: n.drills.Run},
 	}

@@ -26,6 +26,7 @@ func newMemberNode(opt Options) *memberNode {
 	n := &memberNode{}
 	n.liveNode = newLiveNode(opt, n.compareDocument)
 	n.membership = newMembership(n.node, n.cfg)
+	n.restart.checkMember = n.membership.checkRestart
 	n.describe = n.describeStatus
 	return n
 }
@@ -167,6 +168,7 @@ func (n *memberNode) tasks() []cluster.Task {
 	}
 	return append(tasks,
 		cluster.Task{Name: "findings", Run: n.member.ReportFindings(n.status)},
+		cluster.Task{Name: "early listening", Run: n.listenEarly},
 		cluster.Task{Name: "drift", Run: n.membership.watchDrift},
 		n.membership.reloadSecretsTask())
 }
@@ -206,6 +208,7 @@ func (n *memberNode) describeStatus(s *nodestatus.Status) {
 	n.membership.describeSecrets(s)
 	n.describeLAN(s)
 	n.describeNodeInterface(s)
+	n.restart.describe(s)
 	n.hookPrograms.describe(s)
 	n.services.describe(s)
 	n.keepalived.describe(s)

@@ -27,6 +27,8 @@ type membership struct {
 	// onPathFailure is optional, and must be set before join. See cluster.Config.
 	onPathFailure func(own netip.Addr)
 
+	secretsErr error // the last result of Secrets.CheckFiles; only checkRestart uses it
+
 	// open sets the fields below.
 	boot    election.BootID
 	dir     *raftnode.DataDir
@@ -83,6 +85,7 @@ func (m *membership) join(a agent.Config, onNeighbours func(from netip.AddrPort,
 	if err != nil {
 		return err
 	}
+	m.dir.RecordFiles()
 	n.agent = n.member.Agent()
 	m.queues.measure()
 	return nil

@@ -96,6 +96,7 @@ func (n *standaloneNode) describeStatus(s *nodestatus.Status) {
 	s.AddProblem(nodestatus.CodeHTTPDown, n.web.Problems()...)
 	s.AddProblem(nodestatus.CodeVIPInTwoClusters, n.otherClusters.Problems()...)
 	n.describeLAN(s)
+	n.restart.describe(s)
 	n.hookPrograms.describe(s)
 	n.services.describe(s)
 }

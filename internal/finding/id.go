@@ -25,6 +25,7 @@ const (
 	Problem          ID = "problem"
 	Quorum           ID = "quorum"
 	Removed          ID = "removed"
+	Restart          ID = "restart"
 	Starting         ID = "starting"
 	Superseded       ID = "superseded"
 	Unknown          ID = "unknown"

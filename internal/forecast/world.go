@@ -57,6 +57,7 @@ func newWorld(s *nodestatus.Status, in *placement.Inputs) *world {
 	w.in.Nodes = maps.Clone(in.Nodes)
 	w.in.ConfigPending = false
 	w.in.ReportsPending = false
+	w.in.AwaitsChecks = nil
 	w.in.Delayed = nil
 	w.in.Proposed = nil
 	w.in.Opening = nil

@@ -112,3 +112,15 @@ func (s *Status) AddProblem(code Code, messages ...string) {
 		s.AppendProblems(Problem{Code: code, Message: message})
 	}
 }
+
+// A RestartProblem says why a running daemon would not come back after a restart.
+type RestartProblem struct {
+	// Human-readable cause, which quotes none of the node's files.
+	Cause string `json:"cause"`
+	// The underlying error, if any.
+	Detail string `json:"detail,omitempty"`
+	// What to do on that node.
+	Repair string `json:"repair"`
+	// A file has changed within the last seconds, and may still be being written.
+	Unsettled bool `json:"unsettled,omitempty"`
+}

@@ -32,6 +32,7 @@ const (
 	TargetNoBetter             // the weights lower the target's priority at least as much
 	TargetUninformed           // the target may share the owner's problem without having reported it
 	ConfigPending              // the nodes are catching up with a configuration change
+	ChecksPending              // a possible owner has yet to report the first result of a health check
 	FaultFollows               // the fault appears to follow the group from one owner to the next
 	ContactPending             // the leader needs a new round trip to the target
 	AlreadyProposed            // an assignment of the group is waiting to be committed
@@ -107,6 +108,8 @@ func (in *Inputs) objectionTo(a fsm.Assign) Objection {
 	case (in.ConfigPending || in.ReportsPending) && a.Reason.OwnerKeepsServing(),
 		in.ConfigPending && in.Owner(a.Group).IsZero():
 		return ConfigPending // the move is not urgent, and a second one might soon follow
+	case in.AwaitsChecks[a.Group] && (in.IsNew(a.Group) || a.Reason.OwnerKeepsServing()):
+		return ChecksPending
 	case IsFailover(a.Reason) && in.Delayed[a.Group] > 0:
 		return FaultFollows
 	case in.hasUninformedTarget(a):

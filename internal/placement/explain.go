@@ -92,6 +92,8 @@ func describeDetail(o eligibility.Obstacle) string {
 	return text
 }
 
+const checksPendingText = "the leader waits a few seconds for the first results of the health checks on all nodes"
+
 // describeWithheld returns why the group of e does not move as fsm.Place alone would have it, or "".
 func (in *Inputs) describeWithheld(e *fsm.Explanation, withheld []Withheld, underWay []fsm.Assign) string {
 	outcome := "the group stays on " + e.Owner + " for now"
@@ -109,6 +111,8 @@ func (in *Inputs) describeWithheld(e *fsm.Explanation, withheld []Withheld, unde
 	switch {
 	case found:
 		return outcome + ": " + in.describeObjection(w)
+	case in.AwaitsChecks[e.Group] && !isMoving:
+		return outcome + ": " + checksPendingText
 	case in.Starting[e.Group] && !isMoving:
 		return outcome + ": no health check or preference moves the group while its before_active hook is running"
 	}
@@ -132,6 +136,8 @@ func (in *Inputs) describeObjection(w Withheld) string {
 		return shouldMove + "but " + target + " has yet to report that it is better off"
 	case ConfigPending:
 		return shouldMove + "but the nodes are still catching up with a configuration change"
+	case ChecksPending:
+		return shouldMove + "but " + checksPendingText
 	case FaultFollows:
 		return shouldMove + fmt.Sprintf("but the failover is delayed by up to %s, because the fault has moved with "+
 			"the VIP, as a traffic flood does", in.Delayed[w.Group])

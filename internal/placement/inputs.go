@@ -34,6 +34,9 @@ type Inputs struct {
 	// Starting holds the groups whose before_active hook is running on an owner that need not give them
 	// up. A health check may well fail while the service starts.
 	Starting map[string]bool
+	// AwaitsChecks holds the groups for which a possible owner is about to report the first result of a
+	// health check. Only a failover goes ahead without that result.
+	AwaitsChecks map[string]bool
 	// Delayed holds the groups whose failover must wait, because the fault appears to follow them from
 	// one owner to the next. The value is the whole delay.
 	Delayed map[string]time.Duration
@@ -106,6 +109,9 @@ type Failure struct {
 
 // Owner returns the owner of a group, or zero if it has none.
 func (in *Inputs) Owner(group string) fsm.InstanceID { return in.State.Assignments[group].Owner }
+
+// IsNew reports whether a group has never had an owner.
+func (in *Inputs) IsNew(group string) bool { return in.State.Assignments[group].Epoch == 0 }
 
 // Verdict returns why node n cannot or should not hold g.
 func (in *Inputs) Verdict(n fsm.Node, g *fsm.Group) eligibility.Verdict {

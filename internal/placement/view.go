@@ -13,6 +13,9 @@ import (
 func (in *Inputs) View() fsm.PlacementView {
 	v := in.ReportedView()
 	v.Pinned = maps.Clone(in.Starting)
+	for group := range in.AwaitsChecks {
+		mapsx.Set(&v.Pinned, group, true)
+	}
 	for id, node := range in.Nodes {
 		n := v.Nodes[id]
 		n.Unassignable = id != in.Self && node.Alive && (node.lacksValidReport() || in.whyUnassignable(&node) != "")

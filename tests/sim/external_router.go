@@ -236,3 +236,10 @@ func (p *process) checkGate(addr netip.Addr) {
 		}
 	}
 }
+
+// setAdvertInterval sets the VRRP advertisement interval of all groups.
+func (e *Env) setAdvertInterval(d time.Duration) {
+	for i := range e.Document.Groups {
+		e.Document.Groups[i].VRRP.Interval = d
+	}
+}

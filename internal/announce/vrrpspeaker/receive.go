@@ -69,6 +69,7 @@ func (s *Speaker) processPacket(p *wire.Packet) packetResult {
 		mac:     p.MAC,
 		arrival: p.Arrival,
 	}
+	delete(s.silentSince, res.key)
 	router := s.routers[res.key]
 	s.validatePacket(p, router, &res)
 	s.countResult(res)

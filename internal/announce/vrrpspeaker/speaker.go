@@ -41,6 +41,8 @@ type Speaker struct {
 
 	mu      sync.Mutex // guards the fields below; never held during I/O
 	routers map[routerKey]*virtualRouter
+	// When ListenEarly was called, for the virtual routers for which no packet has arrived since.
+	silentSince map[routerKey]election.Instant
 	// Source addresses of local adverts; absent if unavailable or not yet known.
 	sources        map[route]netip.Addr
 	clusterSources map[netip.Addr]bool // advert sources of the cluster's other nodes
@@ -107,14 +109,15 @@ type virtualRouter struct {
 // must call Close.
 func New(cfg Config) (*Speaker, error) {
 	s := &Speaker{
-		cfg:        cfg,
-		log:        cfg.Log,
-		adverts:    metrics.NewAdverts(),
-		routers:    map[routerKey]*virtualRouter{},
-		sources:    map[route]netip.Addr{},
-		neighbours: vrrpcompat.NewNeighbourTable(),
-		results:    map[string]*resultCounter{},
-		scratch:    make([]netip.Addr, 0, vrrpcompat.MaxAddresses),
+		cfg:         cfg,
+		log:         cfg.Log,
+		adverts:     metrics.NewAdverts(),
+		routers:     map[routerKey]*virtualRouter{},
+		silentSince: map[routerKey]election.Instant{},
+		sources:     map[route]netip.Addr{},
+		neighbours:  vrrpcompat.NewNeighbourTable(),
+		results:     map[string]*resultCounter{},
+		scratch:     make([]netip.Addr, 0, vrrpcompat.MaxAddresses),
 	}
 	var err error
 	s.transport, err = wire.New(wire.Options{
@@ -173,6 +176,7 @@ func (s *Speaker) WatchAdverts(g fsm.Group, addrs []vipctl.Address) error {
 	for _, p := range listen {
 		errs = append(errs, s.transport.Listen(p.link, p.family))
 	}
+	s.reportSilence(g.Name, routers)
 	return errors.Join(errs...)
 }
 
@@ -206,6 +210,7 @@ func (s *Speaker) replaceRouters(g fsm.Group, routers []core.VirtualRouter) (lis
 	for key := range s.routers {
 		delete(before, key.port)
 	}
+	maps.DeleteFunc(s.silentSince, func(key routerKey, _ election.Instant) bool { return before[key.port] })
 	s.updateTrackedPeers()
 	return listen, slices.Collect(maps.Keys(before))
 }

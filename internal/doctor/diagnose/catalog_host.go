@@ -50,6 +50,13 @@ var daemonCatalog = map[finding.ID]catalogEntry{
 			"ionice them; check for a failing disk (smartctl, dmesg)",
 		topic: "install.md#requirements",
 	},
+	finding.Restart: {
+		cause: "The daemon runs, but would not start again as the same member: its configuration, key or TLS files " +
+			"have become unusable, or files in its `data_dir` were deleted or replaced.",
+		impact: "the node would stay down after its next restart or reboot, so `quorate status --wait` fails",
+		advice: "repair the files before you restart any node",
+		topic:  "maintenance.md#drain-a-node",
+	},
 	finding.MemoryLock: {
 		cause: "The daemon was not permitted to lock itself in memory.",
 		impact: "when the host is short of memory, the daemon can wait for the disk for longer than a lease, which " +

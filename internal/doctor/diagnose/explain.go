@@ -76,6 +76,8 @@ var explanations = []explanation{
 	{slices.Concat(codes{codeNodeInterfaceDown}, noCarrierCodes, cutOffCodes, codesOf(finding.LANLoss)), lostLinkCodes, losesLink},
 
 	// The causes that doctor's probes find.
+	{codesOf(finding.Config, finding.KeyFile), codesOf(finding.Restart), sameNode},
+	{codesOf(finding.Restart), codes{nodestatus.CodeReloadIncomplete, nodestatus.CodeSecretsNotReloaded}, sameNode},
 	{codesOf(finding.Config, finding.KeyFile, finding.AddressGone, finding.ByHand), codesOf(finding.Daemon), sameNode},
 	{codesOf(finding.Config), codes{nodestatus.CodeReloadIncomplete}, sameNode},
 	{codesOf(finding.Capabilities), codesOf(finding.Fence), preventsFence},

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/initsys"
@@ -173,6 +174,10 @@ func downFinding(s nodestatus.Status, v *nodestatus.VIPStatus) Finding {
 		return startWaitFinding(v)
 	case v.StartFailed:
 		return startFailedFinding(s, v)
+	case v.ListeningMS > 0 && !v.New:
+		return down(codeOwnerNotServing, fmt.Sprintf("its owner %s is listening for an external VRRP router for another %s",
+			v.Owner, humanize.FromMillis(v.ListeningMS).Round(100*time.Millisecond)),
+			"wait until then, for example with `quorate status --wait 2m`")
 	case v.New:
 		return newFinding(finding.Group, finding.Warning,
 			"the group is new, and its first owner is about to bring it up",

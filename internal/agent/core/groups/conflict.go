@@ -21,9 +21,12 @@ const (
 type conflictWatch struct {
 	*groupEnv
 
-	// isFree is true if no such host uses the addresses, either because a node of the cluster was seen
-	// to hold them or because a probe found no conflict. A takeover can then skip the probe.
+	// isFree is true if no such host uses the addresses, because a node of the cluster was seen to hold
+	// them. A takeover can then skip both the probe and the listening for an external VRRP router.
 	isFree bool
+	// isProbed is true if a probe has found no conflict. The listening continues nevertheless, because
+	// an Active router need not answer for its addresses at once.
+	isProbed bool
 	conflict
 }
 
@@ -37,9 +40,10 @@ type conflict struct {
 
 func (c *conflict) String() string { return c.addr.String() + " is at " + c.mac }
 
-// markFree lets the next takeover skip the probe, and requireProbe undoes that.
+// markFree and markProbed let the next takeover skip the probe, and requireProbe undoes that.
 func (c *conflictWatch) markFree()     { c.isFree = true }
-func (c *conflictWatch) requireProbe() { c.isFree = false }
+func (c *conflictWatch) markProbed()   { c.isProbed = true }
+func (c *conflictWatch) requireProbe() { c.isFree, c.isProbed = false, false }
 
 // clear forgets the conflict that the last probe found.
 func (c *conflictWatch) clear() { c.conflict = conflict{} }

@@ -33,6 +33,8 @@ type healthSummary struct {
 	// pending describes the health checks of weight zero that have no result yet. They do not make
 	// a node lose a group that it already serves.
 	pending []string
+	// anyPending is like len(pending) > 0, but includes the health checks with a weight.
+	anyPending bool
 	// weightedFailing describes the failing health checks and tracked interfaces with a nonzero
 	// weight. They only affect the priority.
 	weightedFailing []nodestatus.Failure
@@ -70,10 +72,10 @@ func (h *groupHealth) status() (out healthSummary) {
 			out.add(w, r.Pass, "check "+name, r.Reason, r.Output)
 		case w == 0:
 			out.pending = append(out.pending, "check "+name+" has no result yet")
+			out.anyPending = true
 		default:
-			// No result yet: count as passing on the serving node, so that a new check does not
-			// move the group.
-			out.add(w, h.lifecycle.isOpen() || h.mayInherit(), "check "+name, "", "")
+			out.add(w, h.presumesPass(), "check "+name, "", "")
+			out.anyPending = true
 		}
 	}
 	h.backoff.addStatus(&out)
@@ -91,6 +93,26 @@ func (h *groupHealth) status() (out healthSummary) {
 	out.priorityAdjustment = min(max(out.priorityAdjustment, -election.MaxAdjust), election.MaxAdjust)
 	return out
 }
+
+// presumesPass reports whether a health check without a result counts as passing. It does on the owner, so
+// that neither a new health check nor a restart moves the group. With when_all_fail: release, an owner that
+// has yet to serve must not bring the VIPs up on a presumption, and waits for the result instead.
+func (h *groupHealth) presumesPass() bool {
+	isAssigned := !h.shared.Standalone && h.isOwner()
+	return h.lifecycle.isOpen() || h.mayInherit() || isAssigned && h.def.WhenAllFail != fsm.AllFailRelease
+}
+
+// isPending reports whether this node is a poor choice only until a health check has its first result.
+func (h *groupHealth) isPending() bool {
+	if len(h.def.Checks) == 0 || h.presumesPass() {
+		return false
+	}
+	health := h.status()
+	return health.anyPending && len(health.failing) == 0
+}
+
+// delaysTakeover reports whether this node, the owner, must wait for a first result; see presumesPass.
+func (h *groupHealth) delaysTakeover() bool { return h.isPending() && len(h.status().pending) > 0 }
 
 // isFalling reports whether r is the result of a weighted health check whose latest run has failed,
 // but that still counts as passing. def may be nil.

@@ -16,7 +16,7 @@ const resolveInterval = 5 * time.Second
 func (gs *Groups) onLinkChange(ev core.LinkChanged) {
 	inUse := gs.isLinkInUse(ev.Name)
 	wasDown, known := gs.ports.IsDown(ev.Name)
-	oldMAC := gs.ports.UpdateLink(ev)
+	oldMAC := gs.ports.UpdateLink(gs.shared.Now, ev)
 	if oldMAC != "" && inUse { // neighbours do not notice a new MAC address on their own
 		gs.shared.Log(core.Warn, "interface MAC address changed; announcing its VIPs again",
 			"link", ev.Name, "was", oldMAC, "is", ev.MAC)

@@ -1,6 +1,7 @@
 package groups_test
 
 import (
+	"net/netip"
 	"testing"
 	"time"
 
@@ -116,4 +117,60 @@ func TestListensAfterYieldAndBriefCarrierLoss(t *testing.T) {
 	advanceOutranked(s, 1)
 	loseCarrier(s, "eth0", 100*time.Millisecond)
 	wantListens(t, s, "after a yield and 100 ms without carrier")
+}
+
+func TestListeningAfterCarrierLossIsLimited(t *testing.T) {
+	for _, tc := range []struct {
+		name       string
+		seenRouter bool
+		want       nodestatus.GroupState
+	}{
+		{"without an external router", false, nodestatus.GroupActive},
+		{"after an external router was seen", true, nodestatus.GroupWaiting},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			s := newCompanionOwner(t, func(web, _ *fsm.Group) { web.VRRP.Interval = 10 * time.Second }, "web")
+			s.Advance(100 * time.Millisecond)
+			if tc.seenRouter {
+				s.ReceiveAdvert(keepalivedAddr, 100)
+			}
+			s.Advance(5 * time.Second)
+			loseCarrier(s, "eth0", time.Minute)
+			s.Advance(time.Second)
+			if got := s.Group("web").ListeningMS; got < 2900 {
+				t.Errorf("ListeningMS = %v one second after the carrier has returned, want at least 2900", got)
+			}
+			s.Advance(3500 * time.Millisecond)
+			wantWebState(t, s, "4.5 s after the carrier has returned, with adverts every 10 s", tc.want)
+		})
+	}
+}
+
+// newLateOwner returns a node that becomes the owner of a group two seconds after its start, as after an
+// election. Its interface has been up for the given time, and it has received no advert since its start.
+func newLateOwner(t *testing.T, linkUpFor time.Duration) *coretest.SingleNode {
+	s := coretest.NewSingleNode(t, 0)
+	startedAt := s.Now
+	s.Step(core.LinkChanged{Name: "eth0"})
+	s.Now = s.Now.Add(2*time.Second - linkUpFor)
+	s.Step(core.LinkChanged{Name: "eth0", OK: true})
+	s.Now = s.Now.Add(linkUpFor)
+	s.Form(coretest.Document())
+	s.Advance(10 * time.Millisecond) // the node finds the interface
+	s.Step(core.AdvertsAbsent{Group: "web", Link: "eth0", Family: vrrpcompat.IPv4, Since: startedAt})
+	s.Step(core.SourceChanged{Link: "eth0", Family: vrrpcompat.IPv4, Addr: netip.MustParseAddr("10.0.0.1")})
+	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Self.ID, Reason: fsm.ReasonFirstOwner}})
+	return s
+}
+
+func TestListeningOverlapsElection(t *testing.T) {
+	s := newLateOwner(t, 2*time.Second)
+	s.Advance(700 * time.Millisecond)
+	wantWebState(t, s, "2.7 s after the start", nodestatus.GroupWaiting)
+	s.Advance(400 * time.Millisecond)
+	wantWebState(t, s, "3.1 s after the start", nodestatus.GroupActive)
+}
+
+func TestSilenceWithoutCarrierDoesNotCount(t *testing.T) {
+	wantListens(t, newLateOwner(t, 0), "after the interface has come up")
 }

@@ -99,7 +99,10 @@ func (g *group) advanceWaiting(wants bool) {
 	}
 	if g.vrrp.blockReason() != "" {
 		g.vrrp.wakeWhenUnblocked()
-		g.probeWhileBackup()
+		g.probeWhileBlocked()
+		return
+	}
+	if g.health.delaysTakeover() {
 		return
 	}
 	if g.needsProbe() {

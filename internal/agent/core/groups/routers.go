@@ -60,6 +60,9 @@ func (g *group) Resign(addrs []vipctl.Address) { g.announcers.Adverts.Resign(add
 // That router competes for them by VRRP, which is not an address conflict, so any conflict recorded
 // for them or for the group's companions is cleared.
 func (g *group) OnExternalAdvert(addrs []vipctl.Address) {
+	if !g.shared.Standalone {
+		g.conflict.isProbed = false // a probe from before that router appeared says nothing about the time after it
+	}
 	g.clearConflictOn(addrs)
 	for _, c := range g.companions {
 		c.clearConflictOn(c.resolved.addrs)
@@ -83,6 +86,11 @@ func (r *groupRouters) blockReason() string {
 	return r.readOnlyView().BlockReason(r.conflict.isFree)
 }
 
+// isListening reports whether the group waits for the end of its own listening for an external router.
+func (r *groupRouters) isListening() bool {
+	return r.readOnlyView().BlockReason(r.conflict.isFree) == vrouter.ReasonListening
+}
+
 // canYield reports whether another router's advert can make this node give up the group.
 func (r *groupRouters) canYield() bool {
 	yieldsItself := r.def.VRRP.ID != 0 && r.def.VRRP.Outranked != fsm.OutrankedHold
@@ -103,9 +111,10 @@ func (r *groupRouters) addrsToProbe(addrs []vipctl.Address) []vipctl.Address {
 // hasYielded reports whether this node has the lease and only VRRP routers outside the cluster keep
 // it from serving the group's VIPs. The lease renewal reports this so that the leader does not
 // reassign the group. Another owner would yield too, or might not receive the adverts that this
-// node receives.
+// node receives. The wait for a health check's first result counts too, because the leader limits that
+// wait by itself.
 func (g *group) hasYielded() bool {
-	if g.lifecycle.phase != waiting || g.vrrp.blockReason() == "" {
+	if g.lifecycle.phase != waiting || g.vrrp.blockReason() == "" && !g.health.delaysTakeover() {
 		return false
 	}
 	_, ok := g.lease.allowedDeadline()

@@ -30,7 +30,7 @@ func (g *group) isRoutine() bool {
 	if holdsOnQuorumLoss(g.def) || g.change.isRemoving() || g.relay.isActive() {
 		return false
 	}
-	return !g.health.mayHaveOtherRole() && g.computeReport() == g.routineReport()
+	return !g.health.mayHaveOtherRole() && !g.health.isPending() && g.computeReport() == g.routineReport()
 }
 
 // routineReport returns the report of a routine group.

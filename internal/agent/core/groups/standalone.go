@@ -35,19 +35,6 @@ func (g *group) prepareFinalAdverts() {
 	}
 }
 
-// probeWhileBackup starts the conflict probe in standalone mode while the virtual routers are still
-// waiting to become active.
-func (g *group) probeWhileBackup() {
-	if !g.shared.Standalone || !g.needsProbe() {
-		return
-	}
-	at := g.vrrp.ProbeAt(g.shared.Now)
-	g.wakeIfFuture(at)
-	if g.shared.IsDue(at) {
-		g.startProbe()
-	}
-}
-
 // adjustStandaloneStatus removes from v the information that exists only in a cluster, such as an
 // assigned owner, and substitutes the VRRP state.
 func (g *group) adjustStandaloneStatus(v *nodestatus.VIPStatus) {

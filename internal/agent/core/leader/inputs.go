@@ -31,6 +31,7 @@ func (c *Controller) Inputs() *placement.Inputs {
 	}
 	c.addEligibleDurations(in)
 	c.addOpenings(in)
+	c.addAwaitedChecks(in)
 	return in
 }
 

@@ -115,6 +115,23 @@ func TestOwnerFailureEndsPreemptDelay(t *testing.T) {
 	}
 }
 
+// After a power cut, the owner's service has not started, and the other node's has. The first results say
+// nothing about how long the owner has been failing, and so must not look like a recovery of the other node.
+func TestFirstResultsStartNoPreemptDelay(t *testing.T) {
+	s := newPreemptScene(t, []int{-20}, -20, 0)
+	s.EditRenewal = func(n fsm.Node, r *election.Renewal) {
+		mergeGroupStates(n, r)
+		for i := range r.Groups {
+			r.Groups[i].Checks.Pending = true
+		}
+	}
+	s.adjust(2, -20)
+	s.wantMoves("before the first results", time.Second)
+	s.EditRenewal = mergeGroupStates
+	s.adjust(1, 0)
+	s.wantMoves("after the first results", margin, "n2 check-failed")
+}
+
 // Flapping postpones the failback only if it changes which node ranks higher.
 func TestFlappingWeight(t *testing.T) {
 	s := newPreemptScene(t, []int{-20, -5}, -20, 0)

@@ -14,8 +14,9 @@ import (
 // Ports tracks the state of this host's interfaces and the source addresses of adverts on them. All
 // groups share one Ports.
 type Ports struct {
-	down map[string]bool   // by interface: down or without carrier; absent if unknown
-	mac  map[string]string // by interface; absent if it has no MAC address
+	down    map[string]bool             // by interface: down or without carrier; absent if unknown
+	upSince map[string]election.Instant // by interface; absent unless it is known to be up
+	mac     map[string]string           // by interface; absent if it has no MAC address
 
 	sources       map[advertPath]netip.Addr       // absent if no advert can be sent
 	noSourceSince map[advertPath]election.Instant // since when no advert can be sent
@@ -38,6 +39,7 @@ type advertPath struct {
 func NewPorts() *Ports {
 	return &Ports{
 		down:          map[string]bool{},
+		upSince:       map[string]election.Instant{},
 		mac:           map[string]string{},
 		sources:       map[advertPath]netip.Addr{},
 		noSourceSince: map[advertPath]election.Instant{},
@@ -52,7 +54,12 @@ func (p *Ports) IsDown(link string) (down, known bool) {
 
 // UpdateLink records the state of an interface. It returns the previous MAC address if the address
 // has changed.
-func (p *Ports) UpdateLink(ev core.LinkChanged) (oldMAC string) {
+func (p *Ports) UpdateLink(now election.Instant, ev core.LinkChanged) (oldMAC string) {
+	if _, wasUp := p.upSince[ev.Name]; !ev.OK {
+		delete(p.upSince, ev.Name)
+	} else if !wasUp {
+		p.upSince[ev.Name] = now
+	}
 	p.down[ev.Name] = !ev.OK
 	if ev.OK && ev.MAC != "" {
 		oldMAC = p.mac[ev.Name]

@@ -107,11 +107,14 @@ func (v View) RestartActive() {
 const probeLeadTime = 500 * time.Millisecond
 
 // ProbeAt returns when to start the address conflict probe: shortly before the last of the group's
-// VRRP routers is due to become Active. It returns zero if a router is missing or in state
-// Initialize.
-func (s *Set) ProbeAt(now election.Instant) election.Instant {
+// virtual routers is due to become Active or, in a cluster, stops listening. It returns zero if a
+// router is missing or in state Initialize.
+func (v View) ProbeAt(now election.Instant) election.Instant {
+	if !v.Shared.Standalone {
+		return max(now, v.ListenUntil().Add(-probeLeadTime))
+	}
 	at := now
-	for _, vr := range s.Routers {
+	for _, vr := range v.Routers {
 		if vr.Router == nil || vr.Router.State() == vrrpcompat.Initialize {
 			return 0
 		}

@@ -285,7 +285,7 @@ func (v View) BlockReason(free bool) string {
 		return ""
 	case !free && v.Shared.Now < v.ListenUntil():
 		// An external router may hold the VIPs, since no cluster node was seen to hold them.
-		return "listening"
+		return ReasonListening
 	case slices.ContainsFunc(v.Routers, func(vr *VRouter) bool { return !vr.Gate.Allows() }):
 		return nodestatus.ReasonOutranked
 	}
