@@ -45,6 +45,9 @@ func (c *conflictWatch) markFree()     { c.isFree = true }
 func (c *conflictWatch) markProbed()   { c.isProbed = true }
 func (c *conflictWatch) requireProbe() { c.isFree, c.isProbed = false, false }
 
+// forgetProbe undoes only markProbed.
+func (c *conflictWatch) forgetProbe() { c.isProbed = false }
+
 // clear forgets the conflict that the last probe found.
 func (c *conflictWatch) clear() { c.conflict = conflict{} }
 

@@ -61,7 +61,7 @@ func (g *group) Resign(addrs []vipctl.Address) { g.announcers.Adverts.Resign(add
 // for them or for the group's companions is cleared.
 func (g *group) OnExternalAdvert(addrs []vipctl.Address) {
 	if !g.shared.Standalone {
-		g.conflict.isProbed = false // a probe from before that router appeared says nothing about the time after it
+		g.conflict.forgetProbe() // a probe from before that router appeared says nothing about the time after it
 	}
 	g.clearConflictOn(addrs)
 	for _, c := range g.companions {
