@@ -41,13 +41,14 @@ type Kernel struct {
 	conn            *rtnetlink.Conn // for addresses, routes and rules
 	versionHasMarks bool            // Linux 5.18 or later; see supportsMarks
 
-	// configMu serializes changes to addresses, routes and rules, and guards the next three fields.
+	// configMu serializes changes to addresses, routes and rules, and guards the next four fields.
 	configMu sync.Mutex
 	// added holds the addresses that this Kernel has added, keyed by identityKey. They are never
 	// treated as the host's own.
 	added      map[addrKey]addedAddr
 	lostRoutes []hostRoute // routes deleted with the last address of their interface
 	tables     map[tableID]*routeTable
+	isVMACLink map[int]bool // by interface index; see classifyLinks
 
 	addressCache dumpCache[[]address]
 	deviceCache  dumpCache[[]netlink.Link]

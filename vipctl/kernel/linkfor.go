@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorate/quorate/internal/util/netipx"
 	"github.com/quorate/quorate/internal/util/netns"
+	"github.com/quorate/quorate/vipctl"
 )
 
 // An InterfaceSubnet is an IP network on the interface with the given index.
@@ -73,8 +74,8 @@ func (s *Snapshot) LinkFor(addr netip.Addr, current string) (string, error) {
 				networks = append(networks, fmt.Sprintf("%s on %s", p.Masked(), name))
 			}
 		}
-		return "", fmt.Errorf("no interface's subnet contains %s (subnets: %s); specify the interface with `interface:`",
-			addr, strings.Join(networks, ", "))
+		return "", fmt.Errorf("%w %s (subnets: %s); specify the interface with `interface:`",
+			vipctl.ErrNoSubnet, addr, strings.Join(networks, ", "))
 	default:
 		return "", fmt.Errorf("%s is in the subnet of %s; choose one with `interface:`",
 			addr, strings.Join(names, " and of "))
@@ -108,15 +109,44 @@ func (s *Snapshot) hasHostNetwork(index int, addr netip.Addr) bool {
 }
 
 // hostAddrs returns the host's own addresses. It omits VIPs, of which there can be thousands, and
-// addresses on the loopback interface, which lead to no other host. The caller must hold
-// k.configMu.
+// addresses on the loopback interface, which lead to no other host. It also omits addresses on virtual
+// MAC interfaces, where a DHCP client may take a lease that ends with the next move. The caller must
+// hold k.configMu.
 func (s *Snapshot) hostAddrs() []address {
 	if s.hostAddrCache == nil {
 		s.hostAddrCache = slices.DeleteFunc(slices.Clone(s.addresses), func(a address) bool {
 			return a.index == netns.LoopbackIndex || s.isVIP(a)
 		})
+		s.k.classifyLinks(s.hostAddrCache)
+		s.hostAddrCache = slices.DeleteFunc(s.hostAddrCache, func(a address) bool { return s.k.isVMACLink[a.index] })
 	}
 	return s.hostAddrCache
+}
+
+// classifyLinks makes k.isVMACLink cover the interfaces of addrs. It asks the kernel only if one of them is
+// new, and ignores link-local addresses, which every container's interface has. The caller must hold
+// k.configMu.
+func (k *Kernel) classifyLinks(addrs []address) {
+	isNew := func(a address) bool {
+		_, known := k.isVMACLink[a.index]
+		return !known && !a.addr().IsLinkLocalUnicast()
+	}
+	if !slices.ContainsFunc(addrs, isNew) {
+		return
+	}
+	macvlans, err := k.DevicesOfKind("macvlan")
+	if err != nil {
+		return // the next snapshot tries again
+	}
+	k.isVMACLink = map[int]bool{}
+	for _, a := range addrs {
+		k.isVMACLink[a.index] = false
+	}
+	for _, l := range macvlans {
+		if InfoOf(l.Attrs()).VirtualOn != 0 {
+			k.isVMACLink[l.Attrs().Index] = true
+		}
+	}
 }
 
 // Networks returns the host's own networks, on which LinkFor bases its choice, sorted by interface

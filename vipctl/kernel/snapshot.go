@@ -87,7 +87,7 @@ func (s *Snapshot) entriesOn(index int, addr netip.Addr) (entries []address) {
 // A linkState describes an interface that has VIPs or is about to get some.
 type linkState struct {
 	LinkInfo
-	// networks holds the host's own addresses on the interface and, for a virtual MAC interface, on
+	// networks holds the host's own addresses on the interface or, for a virtual MAC interface, on
 	// its parent. They show to which networks the host already has a route. The parent's link-local
 	// addresses are omitted, because their route applies only to the parent.
 	networks []address
@@ -117,7 +117,9 @@ func (s *Snapshot) lookupLink(name string) (*linkState, error) {
 			d.ipv4Networks[a.prefix.Masked()] = true
 		}
 		below := l.VirtualOn != 0 && a.index == l.VirtualOn && !a.addr().IsLinkLocalUnicast()
-		if (a.index == l.Index || below) && !s.isVIP(a) {
+		// An address that a DHCP client has added to a virtual MAC interface is not the host's own.
+		onLink := a.index == l.Index && (l.VirtualOn == 0 || a.addr().IsLinkLocalUnicast())
+		if (onLink || below) && !s.isVIP(a) {
 			d.networks = append(d.networks, a)
 		}
 		onMaster := l.Master != 0 && a.index == l.Master && !a.addr().IsLinkLocalUnicast()
@@ -148,11 +150,9 @@ func anyNetworkContains(networks []address, a vipctl.Address) bool {
 // matchesSpec reports whether have, an existing address, has the settings that a requires, apart
 // from those that a renewal corrects. For IPv6 that is only the prefix.
 //
-// An IPv4 address that was added with a prefix route still matches after the host gains its own
-// address and route in that network. There are two exceptions: the address precedes the host's own
-// address on the interface, or the host's address is on the bridge that the interface is a port of.
-// An address without a prefix route stops matching when the host loses its own address in that
-// network, and the route with it.
+// An IPv4 VIP has a prefix route exactly while the host has no address in that network. The route of the
+// VIP would otherwise beat one with a metric, as network managers add it, and the host's own connections
+// would start from the VIP.
 func (s *Snapshot) matchesSpec(have address, a vipctl.Address, d *linkState) bool {
 	if have.prefix != a.Prefix || d.misordered[a.Prefix.Addr()] {
 		return false
@@ -164,7 +164,7 @@ func (s *Snapshot) matchesSpec(have address, a vipctl.Address, d *linkState) boo
 		return false
 	}
 	if have.flags&unix.IFA_F_NOPREFIXROUTE == 0 {
-		return !a.Spec.NoPrefixRoute && (a.Prefix.IsSingleIP() || !anyNetworkContains(d.masterNetworks, a))
+		return !s.needsNoPrefixRoute(a, d) || a.Prefix.IsSingleIP() && !a.Spec.NoPrefixRoute
 	}
 	return s.needsNoPrefixRoute(a, d)
 }

@@ -3,6 +3,8 @@ package kernel
 import (
 	"errors"
 	"fmt"
+	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 
@@ -186,5 +188,45 @@ func TestReplacedAddressKeepsRoutes(t *testing.T) {
 		if after := must.Get(snapshot(t, k).FindMissing(at, routes, nil))(t); !after.Empty() {
 			t.Errorf("FindMissing(%s, %+v) after the change = %+v, want nothing", vip.Prefix, vip.Spec, after)
 		}
+	}
+}
+
+// addVirtualMAC adds an interface like that of a group with vmac, on top of eth0.
+func addVirtualMAC(t *testing.T, host *nstest.Host) {
+	t.Helper()
+	runIP(t, host, "link add qv4 link eth0 type macvlan")
+	host.Run(t, func() error {
+		return exec.Command("ip", "link", "set", "qv4", "alias", VirtualMACAliasPrefix+"test", "up").Run()
+	})
+}
+
+// Network managers give the route to the host's subnet a metric, so the route of a VIP would beat it.
+func TestVIPLosesRouteWhenHostAddressReturns(t *testing.T) {
+	k, host, _ := newLAN(t)
+	addVirtualMAC(t, host)
+	vip := vipctl.Address{Link: "qv4", Prefix: vip4}
+	addAddrs(t, k, vip)
+	runIP(t, host, "address add 192.0.2.1/24 dev eth0 metric 100")
+	if missing := must.Get(snapshot(t, k).FindMissing([]vipctl.Address{vip}, nil, nil))(t); missing.Empty() {
+		t.Error("FindMissing() finds nothing after the host's address has returned, want the VIP")
+	}
+	addAddrs(t, k, vip)
+	if got := listRoutes(t, host, vip); strings.Contains(got, "qv4") {
+		t.Errorf("routes to the subnet:\n%swant none through qv4", got)
+	}
+}
+
+// dhcpcd takes a lease on every interface.
+func TestLeaseOnVirtualMACIsNoHostNetwork(t *testing.T) {
+	k, host, _ := newLAN(t)
+	addHostAddrs(t, host, "1")
+	before := snapshot(t, k).Networks()
+	addVirtualMAC(t, host)
+	runIP(t, host, "address add 192.0.2.50/24 dev qv4")
+	if got, err := k.LinkFor(vip4.Addr()); got != "eth0" || err != nil {
+		t.Errorf("LinkFor(%s) = %q, %v; want eth0", vip4.Addr(), got, err)
+	}
+	if got := snapshot(t, k).Networks(); !slices.Equal(got, before) {
+		t.Errorf("Networks() = %v, want %v as without the lease", got, before)
 	}
 }
