@@ -184,6 +184,22 @@ func (g *Group) InterfaceOf(a netip.Addr) string {
 	return "lo"
 }
 
+// IPv4Interface returns the interface that all IPv4 VIPs of the group share, or "" if there is none.
+// interfaceOf returns the interface of a VIP on this host, or "".
+func (g *Group) IPv4Interface(interfaceOf func(netip.Addr) string) (shared string) {
+	for _, p := range g.Addresses {
+		if !p.Addr().Is4() {
+			continue
+		}
+		name := interfaceOf(p.Addr())
+		if name == "" || shared != "" && name != shared {
+			return ""
+		}
+		shared = name
+	}
+	return shared
+}
+
 // ScopedAddrs returns the group's VIPs, with the interface name as the zone of each IPv6 link-local
 // address, so that equal addresses on different links are distinct.
 func (g Group) ScopedAddrs() []netip.Addr {

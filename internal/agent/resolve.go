@@ -63,22 +63,9 @@ func (a *Agent) resolve(e core.ResolveLinks, links *linkLookups) {
 	res := core.LinksResolved{Group: e.Group.Name, Gen: e.Gen}
 	for _, p := range e.Group.Addresses {
 		at := core.AddressOnLink(e.Group, "", p)
-		var err error
-		at.Link = e.Group.InterfaceOf(p.Addr())
-		if at.Link == "" {
-			var keptErr error
-			at.Link, keptErr, err = links.forAddr(p.Addr(), e.Current, e.Group.VMAC)
-			res.KeptErr = cmp.Or(res.KeptErr, keptErr)
-		} else {
-			addr := p.Addr()
-			if e.Group.VMAC {
-				// The VIP goes on a virtual MAC interface, not on the parent interface that is
-				// looked up here. Pass no address, so that the lookup does not require IPv6 to be
-				// enabled on the parent.
-				addr = netip.Addr{}
-			}
-			at.Link, err = links.byName(at.Link, addr)
-		}
+		var keptErr, err error
+		at.Link, keptErr, err = links.forVIP(&e, p.Addr())
+		res.KeptErr = cmp.Or(res.KeptErr, keptErr)
 		if err != nil {
 			res.Err = errors.Join(res.Err, err)
 			continue
@@ -99,24 +86,41 @@ func (a *Agent) resolve(e core.ResolveLinks, links *linkLookups) {
 	}
 }
 
-// forAddr returns the interface whose subnet contains addr. If no subnet matches any more, the VIP
-// stays on its current interface and keptErr describes the failed lookup: the host may only have
-// lost its own address there, and clients are still being served.
-func (l *linkLookups) forAddr(
-	addr netip.Addr, current []vipctl.Address, vmac bool,
-) (link string, keptErr, err error) {
-	at, _ := slicesx.Find(current, func(p vipctl.Address) bool { return p.Prefix.Addr() == addr })
-	prev := at.Link
-	link, err = l.host.LinkFor(addr, prev)
-	if err != nil && prev != "" {
-		if _, lookupErr := l.byName(prev, netip.Addr{}); lookupErr == nil {
-			// The host may have lost its address because IPv6 was disabled on the interface. That
-			// does not affect a virtual MAC interface.
-			if _, ipv6Err := l.byName(prev, addr); ipv6Err != nil && !vmac {
-				return "", nil, ipv6Err
-			}
-			return prev, fmt.Errorf("%s stays on %s, although %w", addr, prev, err), nil
-		}
+// forVIP returns the interface of a VIP: the configured one, or else the one whose subnet contains addr.
+//
+// If no subnet matches, keptErr describes the failed lookup, and the VIP may still get an interface. It
+// stays on its current one, because the host may only have lost its own address there. An IPv6 VIP that has
+// none yet follows the group's IPv4 VIPs, because the router may not have advertised the prefix yet.
+func (l *linkLookups) forVIP(e *core.ResolveLinks, addr netip.Addr) (link string, keptErr, err error) {
+	// With a virtual MAC address, the VIP does not go on the interface that is looked up here, which
+	// therefore needs no IPv6.
+	needs := addr
+	if e.Group.VMAC || e.IsServed {
+		needs = netip.Addr{}
 	}
-	return link, nil, err
+	if name := e.Group.InterfaceOf(addr); name != "" {
+		link, err = l.byName(name, needs)
+		return link, nil, err
+	}
+	at, _ := slicesx.Find(e.Current, func(p vipctl.Address) bool { return p.Prefix.Addr() == addr })
+	if link, err = l.host.LinkFor(addr, at.Link); err == nil {
+		return link, nil, nil
+	}
+	fallback := at.Link
+	if fallback == "" && addr.Is6() && errors.Is(err, vipctl.ErrNoSubnet) {
+		fallback = e.Group.IPv4Interface(func(v4 netip.Addr) string {
+			name, _, _ := l.forVIP(e, v4) // resolve reports the error for that VIP
+			return name
+		})
+	}
+	if fallback == "" {
+		return "", nil, err
+	}
+	if _, lookupErr := l.byName(fallback, netip.Addr{}); lookupErr != nil {
+		return "", nil, err
+	}
+	if _, ipv6Err := l.byName(fallback, needs); ipv6Err != nil {
+		return "", nil, ipv6Err // the reason why the host has no address there
+	}
+	return fallback, fmt.Errorf("%s stays on %s, although %w", addr, fallback, err), nil
 }

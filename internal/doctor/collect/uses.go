@@ -2,10 +2,12 @@ package collect
 
 import (
 	"cmp"
+	"errors"
 	"net/netip"
 	"slices"
 
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/vipctl"
 	"github.com/quorate/quorate/vipctl/kernel"
 )
 
@@ -20,13 +22,18 @@ type InterfaceResolver func(fsm.Group, netip.Addr) string
 // because it may be called for thousands of VIPs.
 func NewInterfaceResolver(k *kernel.Kernel) InterfaceResolver {
 	v, err := k.CachedSnapshot()
-	return func(g fsm.Group, a netip.Addr) string {
-		name := g.InterfaceOf(a)
-		if name == "" && err == nil {
-			name, _ = v.LinkFor(a, "")
+	var resolve InterfaceResolver
+	resolve = func(g fsm.Group, a netip.Addr) string {
+		if name := g.InterfaceOf(a); name != "" || err != nil {
+			return name
+		}
+		name, err := v.LinkFor(a, "")
+		if a.Is6() && errors.Is(err, vipctl.ErrNoSubnet) { // as the agent does
+			return g.IPv4Interface(func(v4 netip.Addr) string { return resolve(g, v4) })
 		}
 		return name
 	}
+	return resolve
 }
 
 // InterfaceUses returns the interfaces that the groups in doc use on this host. Groups announced by

@@ -44,7 +44,7 @@ func (r *linkResolution) request() {
 	if r.minGen == 0 {
 		r.minGen = r.gen
 	}
-	req := core.ResolveLinks{Group: *r.def, Gen: r.gen}
+	req := core.ResolveLinks{Group: *r.def, Gen: r.gen, IsServed: r.known && r.lifecycle.phase == active}
 	// Tell the lookup which interfaces the addresses are on now. Do so also if the configuration
 	// has changed and its lookup is pending, as long as this node still serves the remaining
 	// addresses.

@@ -26,6 +26,8 @@ func (g *group) advance() {
 	g.ownerChecks.update()
 	g.backoff.update(g.unowned.isRunning())
 	g.watchVacancy()
+	g.eligibility.trackFaultCause()
+	g.retryRepair()
 	reason, wants := g.shouldHold()
 	if g.shared.Standalone {
 		g.routerView().SetRunning(wants)

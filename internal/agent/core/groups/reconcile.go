@@ -1,6 +1,7 @@
 package groups
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -21,12 +22,19 @@ const (
 	// counted from the last successful refresh. It leaves room for a retry, and is shorter than the
 	// address lifetime.
 	refreshTimeout = refreshInterval * 3 / 2
+	// repairTimeout is how long the repair of a missing address is retried before the failure counts, unless
+	// the lease is shorter. A network manager that reconfigures an interface disables IPv6 for a moment,
+	// which is over sooner than a move and the move back.
+	repairTimeout = time.Second
+	// repairRetryInterval is the time between those attempts.
+	repairRetryInterval = 100 * time.Millisecond
 )
 
 // A reconcileState tracks the lifetime refreshes and repairs of an active group.
 type reconcileState struct {
 	lastSuccessAt election.Instant // when the kernel last accepted the addresses or a refresh
 	nextRefreshAt election.Instant // when the lifetimes must be refreshed
+	failingSince  election.Instant // when a missing address first could not be reinstalled, or zero
 	repairCount   int              // how often missing resources were reinstalled
 }
 
@@ -36,7 +44,10 @@ func (r *reconcileState) scheduleRefresh(now election.Instant) {
 }
 
 // onInstalled is called when the kernel has accepted the addresses.
-func (r *reconcileState) onInstalled(now election.Instant) { r.lastSuccessAt = now }
+func (r *reconcileState) onInstalled(now election.Instant) {
+	r.lastSuccessAt = now
+	r.failingSince = 0
+}
 
 // startRefreshIfDue reports whether the next reconciliation must refresh the address lifetimes. If
 // so, it also schedules the following refresh.
@@ -49,14 +60,18 @@ func (r *reconcileState) startRefreshIfDue(now election.Instant) bool {
 }
 
 // recordResult records the result of a refresh or repair. It returns false if the group can no
-// longer be served: a missing address could not be reinstalled, or no attempt has succeeded for
-// refreshTimeout.
-func (r *reconcileState) recordResult(now election.Instant, ev core.EnsureResult) (ok bool) {
+// longer be served: a missing address could not be reinstalled for the time patience, or no attempt
+// has succeeded for refreshTimeout.
+func (r *reconcileState) recordResult(now election.Instant, ev core.EnsureResult, patience time.Duration) (ok bool) {
 	if ev.Err != nil {
 		r.nextRefreshAt = now
-		return len(ev.Missing.Addrs) == 0 && now.Sub(r.lastSuccessAt) < refreshTimeout
+		if len(ev.Missing.Addrs) == 0 {
+			return now.Sub(r.lastSuccessAt) < refreshTimeout
+		}
+		r.failingSince = cmp.Or(r.failingSince, now)
+		return now.Sub(r.failingSince) < patience
 	}
-	r.lastSuccessAt = now
+	r.onInstalled(now)
 	if !ev.Missing.IsEmpty() {
 		r.repairCount++
 	}
@@ -170,17 +185,31 @@ func (gs *Groups) onEnsureResult(ev core.EnsureResult) {
 // with a valid lease, and another node may be able to.
 func (g *group) onRefreshResult(ev core.EnsureResult) {
 	g.installed.forgetObsolete(ev.Removed.RoutesAndRules)
-	canServe := g.reconcile.recordResult(g.shared.Now, ev)
+	canServe := g.reconcile.recordResult(g.shared.Now, ev, min(repairTimeout, g.shared.Lease))
 	switch {
 	case !canServe:
 		g.LogForGroup(core.Error, "failed to restore the VIP in the kernel", "error", ev.Err)
 		g.eligibility.markIneligible(election.UnfitKernelRefused, ev.Err, kernelErrorBackoff)
 		g.closeGroup(election.UnfitKernelRefused.String())
+		g.resolved.request() // the lookup may name the cause; see trackFaultCause
 		g.MarkDirty()
+	case ev.Err != nil && len(ev.Missing.Addrs) > 0:
+		pass := &g.groups.reconciliation
+		pass.dueAt = min(pass.dueAt, g.shared.Now.Add(repairRetryInterval))
+		g.MarkDirty() // for retryRepair
 	case ev.Err == nil && !ev.Missing.IsEmpty():
 		g.LogForGroup(core.Warn, "restored missing or modified addresses, routes or rules",
 			"addresses", core.PlainAddrs(ev.Missing.Addrs), "with", ev.Missing.RoutesAndRules)
 		g.Reannounce(ev.Missing.Addrs)
+	}
+}
+
+// retryRepair starts the next reconciliation on time while a repair fails. With a long lease, the next
+// tick would come too late.
+func (g *group) retryRepair() {
+	if g.lifecycle.phase == active && g.reconcile.failingSince != 0 {
+		g.groups.reconcileIfDue()
+		g.wakeIfFuture(g.groups.reconciliation.dueAt)
 	}
 }
 

@@ -36,17 +36,62 @@ func TestMissingAddressIsRepaired(t *testing.T) {
 	}
 }
 
-// If a missing address cannot be reinstalled, the group must move to another node.
+var missingAddress = Resources{Addrs: []vipctl.Address{{Link: "eth0", Prefix: coretest.Addr}}}
+
+// failRepairs answers each reconciliation with reply until the group is no longer active, and returns the
+// time since the first answer.
+func failRepairs(t *testing.T, s *coretest.SingleNode, reply func(Reconcile) ReconcileResult) time.Duration {
+	t.Helper()
+	effects := s.ReplyToReconcile(reply)
+	began := s.Now
+	for s.VIP().State == "active" && s.Now.Sub(began) < time.Minute {
+		effects = s.ReplyToReconcile(reply)
+	}
+	if closed, _ := coretest.CountFenceUpdates(effects); closed != 1 {
+		t.Fatalf("after a missing address could not be reinstalled: %d fence closes, want 1", closed)
+	}
+	return s.Now.Sub(began)
+}
+
+// If a missing address cannot be reinstalled for a lease, the group must move to another node.
 func TestFailedRepairReleasesGroup(t *testing.T) {
 	s := coretest.NewOwner(t)
 	s.Advance(time.Second)
-	effects := s.ReplyToReconcile(reportMissing(Resources{
-		Addrs: []vipctl.Address{{Link: "eth0", Prefix: coretest.Addr}},
-	},
-		coretest.ErrKernel))
-	if closed, _ := coretest.CountFenceUpdates(effects); closed != 1 || s.VIP().State == "active" {
-		t.Fatalf("after a missing address could not be reinstalled: %d fence closes, state %q; "+
-			"want 1 close and the group released", closed, s.VIP().State)
+	took := failRepairs(t, s, reportMissing(missingAddress, coretest.ErrKernel))
+	if limit := coretest.Lease + 200*time.Millisecond; took < coretest.Lease || took > limit {
+		t.Errorf("the group was released %v after the first failed repair, want %v to %v", took, coretest.Lease, limit)
+	}
+}
+
+// NetworkManager disables IPv6 for a moment when it reconfigures an interface.
+func TestFailedRepairIsRetried(t *testing.T) {
+	s := coretest.NewOwner(t)
+	for range 2 {
+		s.Advance(time.Second)
+		s.ReplyToReconcile(reportMissing(missingAddress, coretest.ErrKernel))
+		s.ReplyToReconcile(reportMissing(missingAddress, nil))
+		if v := s.VIP(); v.State != "active" {
+			t.Fatalf("after one failed repair and a successful one, state = %q, want active", v.State)
+		}
+		s.KernelErr = nil
+	}
+}
+
+func TestBackoffEndsWithItsCause(t *testing.T) {
+	for _, seesCause := range []bool{true, false} {
+		s := coretest.NewOwner(t)
+		s.Advance(time.Second)
+		failRepairs(t, s, func(e Reconcile) ReconcileResult {
+			result := reportMissing(missingAddress, coretest.ErrKernel)(e)
+			if seesCause {
+				result.Uninstallable = map[string]error{"web": coretest.ErrKernel}
+			}
+			return result
+		})
+		s.ReplyToReconcile(func(Reconcile) ReconcileResult { return ReconcileResult{} })
+		if got := s.NextGroupState().Unfit; (got == 0) != seesCause {
+			t.Errorf("the node saw the cause and its end: %v; it reports %q, want a reason only if it did not", seesCause, got)
+		}
 	}
 }
 
