@@ -66,7 +66,7 @@ type LinkMeter struct {
 // such as those that overflow the receive queue of a paused node.
 type sustainedLoss struct {
 	out, in     lossEstimate
-	lastSilence Instant // when the last silence of half a lease or more ended
+	lastSilence Instant // when the last possible interruption ended; see recordSilence
 	ignoreUntil Instant
 	// newest is the peer's count of sent renewals in its newest one. Bit i of skipped is set if the renewal
 	// that is i+1 before it has not arrived.
@@ -88,12 +88,16 @@ func (m *LinkMeter) OnSent() { m.sent++ }
 // which the peer counts as unreachable.
 func (m *LinkMeter) OnReceived(now Instant, r Renewal, self fsm.InstanceID, lease time.Duration) {
 	gap := now.Sub(m.lastArrival)
-	// After a pause, queued renewals arrive together with new ones, so only the stamps show the gap.
-	m.sustained.recordSilence(now, max(gap, r.Stamp.At.Sub(m.lastStamp)), lease)
 	m.received++
+	c, ok := r.CountersFor(self)
+	lostInARow := 0
+	if ok {
+		lostInARow = max(m.sustained.in.newLoss(c.Sent, m.received), m.sustained.out.newLoss(m.sent, c.Received))
+	}
+	// After a pause, queued renewals arrive together with new ones, so only the stamps show the gap.
+	m.sustained.recordSilence(now, max(gap, r.Stamp.At.Sub(m.lastStamp)), lostInARow, lease)
 	m.lastStamp = r.Stamp.At
 	m.lastArrival = now
-	c, ok := r.CountersFor(self)
 	m.measured = ok
 	if !ok {
 		m.out = lossEstimate{}
@@ -152,12 +156,16 @@ func (m *LinkMeter) OnOutdated(r Renewal, self fsm.InstanceID) {
 // interruptions. It matters for a lease so long that lossHalfLife spans only a few renewals.
 const isolationLeases = 4
 
-// recordSilence excludes the current renewal from the estimates if it follows an interruption: a
-// silence of a lease, or an isolated one of half a lease. Heavy loss causes such silences too, but
-// repeatedly.
-func (s *sustainedLoss) recordSilence(now Instant, silence, lease time.Duration) {
-	shortestPause := lease / 2 // a shorter silence is ordinary loss
-	if silence >= shortestPause {
+// minInterruptionLoss is the number of renewals lost in a row that may be an interruption. Fewer are ordinary
+// loss, and stay below the 10 % of minLossSample from which the status reports it.
+const minInterruptionLoss = 3
+
+// recordSilence excludes the current renewal from the estimates if it follows an interruption. That is a
+// silence of a lease, or an isolated one of half a lease or of minInterruptionLoss renewals. The count
+// matters with a long lease, of which a firewall reload takes only a fraction. Heavy loss causes such
+// silences too, but repeatedly.
+func (s *sustainedLoss) recordSilence(now Instant, silence time.Duration, lostInARow int, lease time.Duration) {
+	if silence >= lease/2 || lostInARow >= minInterruptionLoss {
 		isolated := now.Sub(s.lastSilence) >= max(lossHalfLife, isolationLeases*lease)
 		if isolated || silence >= lease {
 			s.ignoreUntil = now.Add(lease / 2) // by then the paused node has read its queue
@@ -214,6 +222,16 @@ func microseconds(at Instant) uint32 { return uint32(at / Instant(time.Microseco
 func (e *lossEstimate) decay(factor float64) {
 	e.sent *= factor
 	e.lost *= factor
+}
+
+// newLoss returns the number of lost renewals that update would add.
+func (e *lossEstimate) newLoss(sent, received uint16) int {
+	newSent := sent - e.baseSent
+	newReceived := received - e.baseReceived
+	if !e.hasBase || newReceived == 0 || max(newSent, newReceived) > maxCounterStep {
+		return 0
+	}
+	return int(newSent) - int(newReceived)
 }
 
 // update accounts for the renewals since the last update. It waits until the receiver's counter

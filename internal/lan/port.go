@@ -185,13 +185,18 @@ func (p *Port) Receive(at election.Instant, frame hello.Hello) {
 // checkMissedHellos counts a silence as a loss of the LAN if a peer's sequence numbers show that the
 // peer kept sending. With a single network this is the only evidence of a flapping port: the node
 // loses its peers together with the LAN, and so does not probe. Conversely, a silence is no loss if
-// the numbers show that the peer was paused.
+// the numbers show that the peer was paused, or has restarted. With a long lease, this node goes on probing
+// for a peer that has crashed, and has counted the loss by then.
 func (p *Port) checkMissedHellos(at election.Instant, f lossFrame) {
 	if f.node == p.loss.node || !slices.Contains(p.loss.nodes, f.node) {
 		return
 	}
 	last, known := p.lastFrames[f.port]
 	missed := int32(f.seq-last.seq) - 1
+	hasRestarted := missed < 0 // a process starts at 1
+	if hasRestarted {
+		missed = int32(f.seq) - 1
+	}
 	missedWhileRunning := missed - (p.pausedHellos - last.pausedHellos)
 	// A neighbour's reply can end the loss before the first frame arrives.
 	wasLost := known && p.lostAt > last.at
@@ -199,7 +204,7 @@ func (p *Port) checkMissedHellos(at election.Instant, f lossFrame) {
 	case wasLost && missedWhileRunning >= minMissedHellos:
 		p.lostAt = 0
 		p.monitor.CountLoss(at)
-	case wasLost && missed == 0 && at.Sub(last.at) >= hello.LostAfter:
+	case wasLost && (missed == 0 || hasRestarted) && at.Sub(last.at) >= hello.LostAfter:
 		p.monitor.WithdrawLoss(last.at)
 	}
 	if known || len(p.lastFrames) < maxMeteredPorts {

@@ -128,7 +128,12 @@ func TestHoldDownAfterSilence(t *testing.T) {
 		{"the peer was paused", false, peerIsDown, hello.Reachable},
 		{"the peer restarted", false, peerRestarts, hello.Reachable},
 		{"probes got no reply while the peer was paused", true, peerIsDown, hello.Reachable},
-		{"probes got no reply", true, peerRestarts, hello.HoldDown},
+		{"probes got no reply until the peer had restarted", true, peerRestarts, hello.Reachable},
+		{"cut off from the LAN while the peer restarted", true, func(n, peer *labNode) {
+			n.isolate(silence / 2)
+			peer.restart()
+			n.isolate(silence / 2)
+		}, hello.HoldDown},
 		{"cut off from the LAN", true, isolated, hello.HoldDown},
 		{"cut off from the LAN and the cluster", false, isolated, hello.HoldDown},
 	} {

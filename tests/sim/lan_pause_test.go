@@ -15,7 +15,8 @@ import (
 // A pauseSetup describes a cluster of three voters in which one host is paused.
 type pauseSetup struct {
 	lease       time.Duration
-	isPair      bool // the third voter is a shared witness
+	renew       time.Duration // zero for the default
+	isPair      bool          // the third voter is a shared witness
 	networks    NetworkLayout
 	hasNeighbor bool
 }
@@ -42,6 +43,7 @@ func (s pauseSetup) start(seed uint64, trace bool) *Chaos {
 	env := FaultFreeEnv(3)
 	env.Level = fsm.Level
 	env.Leases = []time.Duration{s.lease}
+	env.Renew = s.renew
 	env.ExactElections = true
 	env.SharedWitness = s.isPair
 	env.Document.Groups[0].VRRP = fsm.VRRP{}
