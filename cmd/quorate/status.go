@@ -189,6 +189,9 @@ func isRecovering(st nodestatus.Status) bool {
 func offlineStatus(_ context.Context, t *daemonTarget, cause error) (statusReport, error) {
 	host := stale.Inspect(cmp.Or(t.configFile, defaultConfig), t.socket)
 	f := render.DaemonDownFinding(cause, !errors.Is(cause, api.ErrNoDaemon), host)
+	if errors.Is(cause, api.ErrWaiting) {
+		f = diagnose.AwaitedAddressFinding(cause.Error())
+	}
 	if isUninitializedHost(cause) && t.socket+t.configFile == "" {
 		f.Message = notANodeMessage + host.Config
 		f.Advice = becomeNodeHint

@@ -28,6 +28,7 @@ func DiagnoseHost(ctx context.Context, cfg *config.Config, version string, reaso
 	defer k.Close()
 	start := time.Now()
 	f, opts := hostFacts(cfg, cfg.Document, version, k)
+	opts.TryFence = true
 	f.Host = collect.Gather(ctx, opts)
 	f.Preflight = new(preflight.ExamineStopped(ctx, cfg))
 	var keepalivedVIPs []string

@@ -249,6 +249,8 @@ func (c *Client) decodeResponse(resp *http.Response, body []byte, out any) (err 
 	case json.Unmarshal(body, &p) != nil || p.Error == "":
 		err = fmt.Errorf("unexpected response on %s (%s without an error message): is it a quorate socket?",
 			c.path, resp.Status)
+	case resp.Header.Get(waitingHeader) != "":
+		err = &connError{p.Error, ErrWaiting}
 	default:
 		err = &Error{Code: resp.StatusCode, Text: p.Error, Keys: p.Keys}
 	}

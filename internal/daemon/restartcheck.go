@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"os"
 	"slices"
 	"sync/atomic"
@@ -39,6 +40,7 @@ type restartChecker struct {
 	// or nil. It is called for each examination, and told whether the files have changed since the last call.
 	// It is nil with election: vrrp.
 	checkMember func(file *config.Config, changed bool) *nodestatus.RestartProblem
+	address     netip.AddrPort // with which the daemon runs
 	wake        syncx.Signal
 	problem     atomic.Pointer[nodestatus.RestartProblem]
 
@@ -52,7 +54,7 @@ type restartChecker struct {
 
 // newRestartChecker returns a checker for a daemon that has just started with cfg.
 func newRestartChecker(cfg *config.Config, load func() (*config.Config, error)) *restartChecker {
-	return &restartChecker{load: load, wake: syncx.NewSignal(), file: cfg, stamps: stampFiles(cfg)}
+	return &restartChecker{load: load, address: cfg.Address, wake: syncx.NewSignal(), file: cfg, stamps: stampFiles(cfg)}
 }
 
 // A fileStamp differs after each change of a file's content, permissions or identity. It is zero if the
@@ -128,6 +130,9 @@ func (c *restartChecker) loadFile(now time.Time) {
 	var file *config.Config
 	file, c.loadErr = c.load()
 	c.loadedAt = now
+	if config.LacksOnlyNodeAddress(file, c.loadErr) && file.Address == c.address {
+		c.loadErr = nil // the daemon would wait for the address, and another finding reports its absence
+	}
 	if c.loadErr != nil {
 		return
 	}

@@ -118,6 +118,7 @@ func (r *Result) checkNode(cfg *config.Config) ([]config.Link, error) {
 	r.checkGroups(cfg, links)
 	n := r.errorCount()
 	if cfg.Election == config.ElectRaft {
+		r.addErrors(finding.Config, splitErrors(checkFIPSMode(cfg))...)
 		r.checkKeys(cfg)
 		r.checkContainer(cfg)
 		r.warnProblems(finding.SecondNetwork, cfg, config.SecondNetworkWarnings(cfg, links)...)
@@ -195,8 +196,9 @@ func (r *Result) warnAboutKeepalived(cfg *config.Config, vip netip.Prefix, link 
 		"says to switch this host", vip, link)
 }
 
-// checkFence records how the fence would be attached on this host. It warns if
-// attaching would fail. It does nothing if the current user lacks the privileges to find out.
+// checkFence records how the fence would be attached on this host. It adds an error if the kernel rejects
+// the fence, and warns if attaching would fail. It does nothing if the current user lacks the privileges to
+// find out.
 func (r *Result) checkFence(cfg *config.Config) {
 	if cfg.Election != config.ElectRaft || cfg.Fence != config.BPF {
 		return
@@ -208,6 +210,14 @@ func (r *Result) checkFence(cfg *config.Config) {
 	r.FenceAttached = kind.String()
 	if err != nil && cfg.Role == fsm.Member {
 		r.warnf(finding.Fence, "fence: this node could not hold any VIP: %v", err)
+	}
+	if host.IsFenceLocked(cfg.Cluster) {
+		return // a running daemon has loaded the fence
+	}
+	if err := fence.TryLoad(kind); err != nil {
+		r.addErrors(finding.Fence, &config.Error{File: r.File, Path: "fence", Text: err.Error()})
+		r.OK = false
+		r.Starts = false
 	}
 }
 

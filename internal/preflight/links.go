@@ -1,6 +1,7 @@
 package preflight
 
 import (
+	"crypto/fips140"
 	"errors"
 	"io/fs"
 	"net"
@@ -24,11 +25,26 @@ func Load(file string) (*config.Config, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := checkFIPSMode(cfg); err != nil {
+		return cfg, err
+	}
 	links, err := Links(fsm.Document{})
 	if err != nil {
 		return nil, err
 	}
 	return cfg, validateWith(cfg, links, selectStartupCheck(file, cfg))
+}
+
+// checkFIPSMode returns an error if Go's cryptography refuses an algorithm that the cluster needs.
+func checkFIPSMode(cfg *config.Config) error {
+	if !fips140.Enforced() || cfg.Election != config.ElectRaft {
+		return nil
+	}
+	return config.Errors{{
+		File: cfg.Path(),
+		Text: "quorate cannot run with GODEBUG=fips140=only, which forbids the way in which gossip uses AES-GCM",
+		Hint: "set GODEBUG=fips140=on instead",
+	}}
 }
 
 // selectStartupCheck returns the validation that the host must pass for the daemon to start. The

@@ -14,6 +14,8 @@ import (
 var loggedErrors = map[string]string{
 	"internal/api/http.go: " +
 		"cannot start the HTTP server for metrics and status, retrying": "WebServer.Problems",
+	"internal/daemon/awaitaddress.go: " +
+		"failed to block the VIPs while waiting": "AddressWait.describe",
 	"internal/daemon/fence.go: " +
 		"leaving the fence attached: not all VIPs could be removed": "the process exits; quorate leftovers",
 	"internal/daemon/fence.go: " +

@@ -17,6 +17,23 @@ import (
 // attached. The Kind is zero if this process is not permitted to query the kernel.
 func DetectAttachMode() (AttachMode, error) { return detectKind(0) }
 
+// trialTag is the tag of the programs that TryLoad loads. No cluster has it.
+const trialTag = "trial"
+
+// TryLoad loads the programs into the kernel without attaching them, and discards them. It returns the error
+// with which Open would fail if the kernel rejects them. mode is the result of DetectAttachMode.
+func TryLoad(mode AttachMode) error {
+	if err := removeMemlock(); err != nil {
+		return err
+	}
+	p, maps, err := loadPrograms(trialTag, mode, mapSet{})
+	if err != nil {
+		return rejectedError(explainSELinux(err, selinuxLabel()))
+	}
+	p.close()
+	return maps.close()
+}
+
 func detectKind(want AttachMode) (AttachMode, error) {
 	if err := checkCapabilities(); err != nil {
 		return 0, err

@@ -99,7 +99,8 @@ INLINE enum addr_state state_of_addr(const struct frame *f, const struct addr_ke
 	return *listed & REAL_SERVER_BIT ? ADDR_REAL_SERVER : ADDR_BLOCKLISTED;
 }
 
-// count_drop counts a dropped frame of addr.
+// count_drop counts a dropped frame of addr. Two CPUs that count at once can lose one frame, because
+// the JIT compiler of 32-bit ARM has no atomic addition.
 INLINE void count_drop(const struct addr_key *addr)
 {
 	u64 *count = bpf_map_lookup_elem(&drops, addr);
@@ -112,7 +113,7 @@ INLINE void count_drop(const struct addr_key *addr)
 		count = bpf_map_lookup_elem(&drops, addr);
 	}
 	if (count)
-		__sync_fetch_and_add(count, 1);
+		*count += 1;
 }
 
 INLINE enum verdict drop(const struct addr_key *addr)

@@ -6,6 +6,7 @@ import (
 	"os"
 	"strings"
 
+	"github.com/cilium/ebpf/rlimit"
 	"golang.org/x/sys/unix"
 )
 
@@ -17,6 +18,20 @@ func unavailableError(requirement string, cause error) error {
 	return fmt.Errorf("%w: %s: %w. Setting `fence: lifetime` works without BPF, but is weaker: addresses expire in "+
 		"whole seconds instead of exactly with the lease; a frozen process can renew them late, so two hosts "+
 		"may briefly hold a VIP; and the lease must be at least 3s", ErrUnavailable, requirement, cause)
+}
+
+// rejectedError explains a failure of loadPrograms.
+func rejectedError(cause error) error {
+	return unavailableError("the kernel must accept the program (Linux 5.8 or later, with CONFIG_BPF_SYSCALL "+
+		"and CONFIG_NET_CLS_BPF or tcx)", cause)
+}
+
+func removeMemlock() error {
+	if err := rlimit.RemoveMemlock(); err != nil {
+		return unavailableError("raise RLIMIT_MEMLOCK, which kernels before 5.11 require: with Docker use "+
+			"`docker run --ulimit memlock=-1`, in Kubernetes add the capability SYS_RESOURCE", err)
+	}
+	return nil
 }
 
 // requiredCaps lists the capabilities that the fence needs. Opening programs and maps by ID, which

@@ -13,11 +13,14 @@ import (
 var unusedAddr = netip.AddrFrom4([4]byte{255, 255, 255, 255})
 
 // checkFenceSupport tests whether this host can run the fence and the ARP filter for new
-// interfaces, and stores the result in out.
-func checkFenceSupport(out *doctor.Fence) {
+// interfaces, and stores the result in out. See Options.TryFence for tryLoad.
+func checkFenceSupport(out *doctor.Fence, tryLoad bool) {
 	kind, err := fence.DetectAttachMode()
 	if kind != 0 {
 		out.Kind = kind.String()
+	}
+	if err == nil && tryLoad {
+		err = fence.TryLoad(kind)
 	}
 	if err != nil {
 		out.Problem = err.Error()

@@ -31,6 +31,8 @@ type Options struct {
 	DataDir string // empty if the node stores nothing
 	// The fence mode: bpf or lifetime, or empty if the node has no fence.
 	Fence string
+	// TryFence tests whether the kernel accepts the fence's programs. A running daemon has proved that.
+	TryFence bool
 }
 
 // Gather collects the facts about this host. It takes at most a second on a healthy host, and does
@@ -58,7 +60,7 @@ func Gather(ctx context.Context, opt Options) doctor.Host {
 		wg.Go(func() { h.Disk = measureDisk(ctx, opt.DataDir) })
 	}
 	if opt.Fence == nodestatus.FenceBPF {
-		checkFenceSupport(&h.Fence)
+		checkFenceSupport(&h.Fence, opt.TryFence)
 	}
 	wg.Wait()
 	return h

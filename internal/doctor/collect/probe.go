@@ -12,6 +12,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/doctor"
 	"github.com/quorate/quorate/internal/finding"
+	"github.com/quorate/quorate/internal/util/mapsx"
 )
 
 // A Probe is one node's part of a connectivity test between the VIP interfaces of several nodes.
@@ -27,6 +28,19 @@ type Results struct {
 	NeighborUpdates []doctor.NeighborUpdate
 	Claims          []doctor.Claim
 	Skipped         []doctor.SkippedCheck
+	// OtherResponders holds doctor.Interface.OtherResponders by interface name.
+	OtherResponders map[string][]string
+}
+
+// AddTo adds the results to the facts of the node that ran the probe.
+func (r Results) AddTo(f *doctor.Facts) {
+	f.Received = append(f.Received, r.Received...)
+	f.NeighborUpdates = r.NeighborUpdates
+	f.Claims = r.Claims
+	f.Skipped = append(f.Skipped, r.Skipped...)
+	for i := range f.Interfaces {
+		f.Interfaces[i].OtherResponders = r.OtherResponders[f.Interfaces[i].Name]
+	}
 }
 
 // Timing of a probe. All nodes are expected to receive the request within StartDelay, so that every
@@ -55,6 +69,9 @@ func (p Probe) Run(ctx context.Context) Results {
 			continue
 		}
 		one := &interfaceProbe{Probe: p, iface: d, mac: mac, out: r, start: time.Now()}
+		if d.VMAC && one.hasVIP(netip.Addr.Is4) {
+			one.ownAddr = hostIPv4Address(d)
+		}
 		wg.Go(func() { one.run(ctx) })
 	}
 	wg.Wait()
@@ -63,6 +80,9 @@ func (p Probe) Run(ctx context.Context) Results {
 		r.Received = append(r.Received, count)
 	}
 	r.Claims = slices.Collect(maps.Keys(r.claims))
+	for iface, macs := range r.responders {
+		mapsx.Set(&r.OtherResponders, iface, localInterfacesWith(macs))
+	}
 	return r.Results
 }
 
@@ -83,6 +103,7 @@ type recorder struct {
 	// Counts by packet; the Count field of each key is left zero.
 	packetCounts map[doctor.PacketCount]int
 	claims       map[doctor.Claim]bool
+	responders   map[string]map[string]bool // by interface, the MAC addresses that answered for ownAddr
 }
 
 func (r *recorder) countPacket(iface string, t doctor.Tag) {
@@ -99,6 +120,15 @@ func (r *recorder) addClaim(iface string, addr netip.Addr, mac net.HardwareAddr)
 	defer r.mu.Unlock()
 	if len(r.claims) < maxRecords {
 		r.claims[doctor.Claim{Interface: iface, Address: addr.String(), MAC: mac.String()}] = true
+	}
+}
+
+func (r *recorder) addResponder(iface string, mac net.HardwareAddr) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if macs := r.responders[iface]; len(macs) < maxRecords {
+		mapsx.Set(&macs, mac.String(), true)
+		mapsx.Set(&r.responders, iface, macs)
 	}
 }
 

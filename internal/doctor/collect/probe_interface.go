@@ -28,6 +28,10 @@ type interfaceProbe struct {
 	mac   net.HardwareAddr
 	out   *recorder
 	start time.Time
+	// By default, Linux answers ARP for a virtual MAC interface's VIPs on all its other interfaces too, with
+	// their own MAC addresses. A standby has no VIP to try, so it queries ownAddr, an address of the host.
+	// ownAddr is zero without a virtual MAC address.
+	ownAddr netip.Addr
 }
 
 // skipf records that a check could not be run on this interface, with a formatted reason.
@@ -127,6 +131,9 @@ func (p *interfaceProbe) handleFrame(frame []byte) {
 	if ok && mac.String() != p.mac.String() && slices.Contains(p.iface.VIPs, addr.String()) {
 		p.out.addClaim(p.iface.Name, addr, mac)
 	}
+	if ok && mac.String() != p.mac.String() && addr == p.ownAddr {
+		p.out.addResponder(p.iface.Name, mac)
+	}
 }
 
 func (p *interfaceProbe) newTag(k doctor.Kind) doctor.Tag {
@@ -180,6 +187,10 @@ func (p *interfaceProbe) buildFrames() (out [][]byte) {
 		p.newTag(doctor.FullSize).Frame(p.mac, 14+p.iface.MTU))
 	if p.iface.VMAC {
 		out = append(out, p.newTag(doctor.Forged).Frame(doctor.ForgedMAC(p.Self), 60))
+	}
+	if p.ownAddr.IsValid() {
+		query, _ := vipctl.ProbeARP(p.ownAddr, p.mac) // fails only for another family or link type
+		out = append(out, query)
 	}
 	index := p.selfIndex()
 	if index < 0 {

@@ -175,7 +175,8 @@ var interfaceCatalog = map[finding.ID]catalogEntry{
 		topic: "addresses.md#kernel-settings-sysctl",
 	},
 	finding.ARPIgnore: {
-		cause: "The sysctl `arp_ignore` keeps the kernel from answering ARP for a VIP.",
+		cause: "The sysctl `arp_ignore` keeps the kernel from answering ARP for a VIP. Or it is 0 on a second " +
+			"interface in the LAN, which then answers beside a virtual MAC address.",
 		impact: "with arp_ignore=8 the kernel answers no ARP requests, and with 2 only those from the VIP's own " +
 			"subnet, so neighbours cannot reach the VIP",
 		advice: "run `sysctl -w net.ipv4.conf.all.arp_ignore=0 net.ipv4.conf.INTERFACE.arp_ignore=0` (1 also " +

@@ -79,7 +79,7 @@ var pathCatalog = map[finding.ID]catalogEntry{
 // lanCatalog describes the findings about the LANs that carry the VIPs.
 var lanCatalog = map[finding.ID]catalogEntry{
 	finding.DuplicateAddress: {
-		cause:  "A host outside the cluster uses or claims a VIP.",
+		cause:  "A host outside the cluster uses or claims a VIP, or the address of a node.",
 		impact: "clients reach either host unpredictably",
 		advice: "find the host by its MAC address in the switch's forwarding table, and remove the address from it",
 		okText: "no other host on the LAN uses a VIP",

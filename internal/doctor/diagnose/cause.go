@@ -121,13 +121,19 @@ func unformedFinding(s nodestatus.Status) Finding {
 	return newFinding(finding.Quorum, finding.Outage, message, advice).withCode(codeNotFormed)
 }
 
+const addressGoneAdvice = "check the DHCP server, or add the address back to its interface; if the host's address " +
+	"has changed permanently, update `address` and `peers` as described in docs/nodes.md#change-the-ip-address-of-a-node"
+
 // addressGoneFinding reports that the node address is no longer configured on the host, so the
 // other nodes cannot reach this one.
 func addressGoneFinding(s nodestatus.Status) Finding {
 	return newFinding(finding.AddressGone, quorumFaultSeverity(s),
-		"this node's address is no longer configured on the host: "+s.NodeAddressMissing,
-		"add the address back to its interface; if the host's address has changed permanently, update `address` and "+
-			"`peers` as described in docs/nodes.md#change-the-ip-address-of-a-node").about(s.Node)
+		"this node's address is no longer configured on the host: "+s.NodeAddressMissing, addressGoneAdvice).about(s.Node)
+}
+
+// AwaitedAddressFinding returns the finding for a daemon that waits for its address before it starts.
+func AwaitedAddressFinding(message string) Finding {
+	return newFinding(finding.AddressGone, finding.Outage, message, addressGoneAdvice)
 }
 
 // noQuorumFinding reports the loss of quorum. It names the unreachable voters and suggests what to

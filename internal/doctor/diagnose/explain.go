@@ -55,7 +55,8 @@ var (
 // entry belongs here only if the effect tells the operator nothing more to do. A code occurs as an
 // effect only in entries before those in which it is a cause.
 var explanations = []explanation{
-	// A host has lost a network.
+	// A host has lost a network, or shares its address with another host.
+	{codes{codeNodeAddressInUse}, append(codes{codeOf(finding.NodeUnable), CodeNoQuorum}, pathCodes...), anySubject},
 	{codes{codeNodeInterfaceDown}, codes{CodeNoQuorum, codeNotFormed}, anySubject},
 	{codes{codeNodeInterfaceDown}, slices.Concat(noCarrierCodes, cutOffCodes), dependsOnInterface},
 	{codes{codeNodeInterfaceDown}, codesOf(finding.Device), sameSubject},

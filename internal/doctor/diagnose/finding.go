@@ -67,6 +67,7 @@ const (
 	codeStandbyLowered nodestatus.Code = "standby-lowered" // check: a weighted one fails on a standby
 
 	codeNodeInterfaceDown nodestatus.Code = "node-interface-down" // device
+	codeNodeAddressInUse  nodestatus.Code = "node-address-in-use" // duplicate-address
 	codeOtherWitness      nodestatus.Code = "other-witness"       // witness
 
 	codeDaemonStopping nodestatus.Code = "daemon-stopping" // daemon

@@ -356,6 +356,12 @@ func (e hostEvaluator) checkIPv4Sysctls(d doctor.Interface, vips []string) {
 	case v == 8:
 		e.addBlockingSetting(finding.ARPIgnore, vips,
 			"arp_ignore is 8 on %s: the kernel answers no ARP requests", d.Name)
+	case len(d.OtherResponders) > 0:
+		other := d.OtherResponders[0]
+		e.addAdvisedFinding(finding.Warning, finding.ARPIgnore, nodestatus.Subject{Node: e.Name, Interface: d.Name},
+			fmt.Sprintf("%s is on the same LAN as %s, and answers ARP for the VIPs with its own MAC address instead "+
+				"of the virtual one", humanize.JoinTruncated(d.OtherResponders), d.Name),
+			"run `sysctl -w net/ipv4/conf/"+other+"/arp_ignore=1`, and persist it in /etc/sysctl.d")
 	case v == 2 && len(d.OffSubnet) > 0:
 		e.addBlockingSetting(finding.ARPIgnore, d.OffSubnet,
 			"arp_ignore is 2 on %s: the kernel answers no ARP requests "+

@@ -41,6 +41,9 @@ func (e *evaluator) checkLAN() {
 				host.forInterface(c.Interface).reportClaim(c)
 			}
 		}
+		if c := f.NodeAddressClaim; c != nil {
+			host.forInterface(c.Interface).reportNodeAddressClaim(*c)
+		}
 		for _, r := range f.ForeignRouters {
 			host.forInterface(r.Interface).checkForeignRouter(r)
 		}
@@ -79,6 +82,13 @@ func (e hostEvaluator) reportClaim(c doctor.Claim) {
 	}
 	e.addHostFinding(finding.Broken, finding.DuplicateAddress,
 		"%s, which is not an interface of this cluster, is using %s", c.MAC, c.Address)
+}
+
+// reportNodeAddressClaim reports that another host uses the node's own address.
+func (e hostEvaluator) reportNodeAddressClaim(c doctor.Claim) {
+	e.addHostFinding(finding.Broken, finding.DuplicateAddress,
+		"%s, which is another host, is using %s, the address of %s itself", c.MAC, c.Address, e.Name)
+	e.findings[len(e.findings)-1].Code = codeNodeAddressInUse
 }
 
 // serves reports whether the named node is known to serve the VIP.
