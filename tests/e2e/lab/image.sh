@@ -11,6 +11,7 @@ cache=${XDG_CACHE_HOME:-$HOME/.cache}/quorate/hosts
 image=$cache/$(sha256sum <"$0" | cut -c1-16)
 root=$cache/partial
 packages=systemd-sysv,dbus,iproute2,procps,psmisc,curl,nftables,openssh-server,keepalived,haproxy,redis-server
+packages+=,network-manager,firewalld,netplan.io,ufw,iptables,dnsmasq-base,libpam-systemd
 
 install_debian() {
 	# In these namespaces, an interrupted debootstrap leaves no mounts or processes behind.
@@ -22,13 +23,17 @@ install_debian() {
 }
 
 configure_units() {
-	chroot "$root" systemctl disable haproxy keepalived redis-server nftables ssh
+	chroot "$root" systemctl disable haproxy keepalived redis-server nftables ssh \
+		NetworkManager NetworkManager-wait-online firewalld ufw
 	chroot "$root" systemctl enable systemd-networkd ssh.socket
 	# These units manage the kernel or the hardware, which the hosts share with this machine, or
 	# would only use CPU time.
 	chroot "$root" systemctl mask systemd-{timedated,sysctl,binfmt,modules-load,pstore,random-seed}.service \
 		console-getty.service proc-sys-fs-binfmt_misc.{auto,}mount sys-kernel-{debug,tracing,config}.mount \
-		dev-hugepages.mount systemd-journald-audit.socket {apt-daily,apt-daily-upgrade,dpkg-db-backup,fstrim}.timer
+		dev-hugepages.mount systemd-journald-audit.socket {apt-daily,apt-daily-upgrade,dpkg-db-backup,fstrim}.timer \
+		systemd-udev{d,-trigger,-settle}.service systemd-udevd-{control,kernel}.socket
+	# `netplan apply` calls udevadm, which fails without udev.
+	ln -s /usr/bin/true "$root/usr/local/bin/udevadm"
 }
 
 # Lets root on each host log in to the others, as the manual's scp commands require.

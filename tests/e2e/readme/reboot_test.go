@@ -21,8 +21,8 @@ func (s *site) shutDown(t *testing.T, names ...string) {
 	t.Logf("%v shut down in %v", names, time.Since(began))
 }
 
-// boot completes the reboot of the hosts, and waits until the cluster has recovered.
-func (s *site) boot(t *testing.T, names ...string) {
+// powerOn completes the reboot of the hosts.
+func (s *site) powerOn(t *testing.T, names ...string) {
 	t.Helper()
 	for _, name := range names {
 		must.Do(t, s.hosts[name].systemd.PowerOn())
@@ -30,6 +30,12 @@ func (s *site) boot(t *testing.T, names ...string) {
 	for _, name := range names {
 		must.Do(t, s.hosts[name].systemd.WaitBooted(t.Context()))
 	}
+}
+
+// boot is like powerOn, but also waits until the cluster has recovered.
+func (s *site) boot(t *testing.T, names ...string) {
+	t.Helper()
+	s.powerOn(t, names...)
 	s.waitForPair(t)
 }
 

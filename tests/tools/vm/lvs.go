@@ -53,10 +53,10 @@ const lvsCheckSection = "Check the load balancer"
 
 // runLVS migrates a pair of keepalived load balancers as lvsPage says, and undoes that. It needs
 // machines on which quorate has never run, so it has its own lab.
-func (r *report) runLVS(ctx context.Context, opt options, image string) error {
+func (r *report) runLVS(ctx context.Context, opt options, img image) error {
 	return withLab(filepath.Join(opt.out, lvsDir), func(l *lab.Lab, share string) error {
 		r.logf("%s: booting 2 machines with Linux %s", lvsName, r.Linux)
-		machines, err := bootMachines(ctx, l, 2, image, func() error {
+		machines, err := bootMachines(ctx, l, 2, img, func() error {
 			return buildPackage(ctx, share, "old.deb", installedVersion)
 		})
 		if err != nil {

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -29,23 +30,28 @@ type machine struct {
 	number int // its address is 10.0.0.number
 
 	lab   *lab.Lab
-	image string // directory of the base image
+	image image
 	disk  string // copy-on-write overlay of the base image
 	share string // its subdirectory of the directory that all machines mount at /share
 	tree  string // the repository, mounted at /tree
 	qemu  *lab.Process
 }
 
-// newMachine creates a machine with a fresh disk. Its files are in dir.
-func newMachine(l *lab.Lab, n int, image, dir, tree string) (*machine, error) {
-	m := &machine{name: fmt.Sprintf("n%d", n), number: n, lab: l, image: image, tree: tree}
+// newMachine creates a machine with a fresh disk. Its files are in the lab's directory.
+func newMachine(l *lab.Lab, n int, img image) (*machine, error) {
+	tree, err := os.Getwd()
+	if err != nil {
+		return nil, fmt.Errorf("find the sources: %w", err)
+	}
+	dir := l.Dir()
+	m := &machine{name: fmt.Sprintf("n%d", n), number: n, lab: l, image: img, tree: tree}
 	m.disk = filepath.Join(dir, m.name+".qcow2")
 	m.share = filepath.Join(dir, "share", m.name)
 	if err := os.MkdirAll(m.share, 0o755); err != nil {
 		return nil, fmt.Errorf("create the shared directory of %s: %w", m.name, err)
 	}
 	out, err := exec.Command("qemu-img", "create", "-q", "-f", "qcow2", "-F", "raw", "-b",
-		filepath.Join(image, "root.img"), m.disk).CombinedOutput()
+		filepath.Join(img.dir, "root.img"), m.disk).CombinedOutput()
 	if err != nil {
 		return nil, fmt.Errorf("create the disk of %s: %w: %s", m.name, err, out)
 	}
@@ -53,14 +59,10 @@ func newMachine(l *lab.Lab, n int, image, dir, tree string) (*machine, error) {
 }
 
 // bootMachines boots n new machines in parallel, and calls build while they boot.
-func bootMachines(ctx context.Context, l *lab.Lab, n int, image string, build func() error) ([]*machine, error) {
-	tree, err := os.Getwd()
-	if err != nil {
-		return nil, fmt.Errorf("find the sources: %w", err)
-	}
+func bootMachines(ctx context.Context, l *lab.Lab, n int, img image, build func() error) (_ []*machine, err error) {
 	machines := make([]*machine, n)
 	for i := range machines {
-		if machines[i], err = newMachine(l, i+1, image, l.Dir(), tree); err != nil {
+		if machines[i], err = newMachine(l, i+1, img); err != nil {
 			return nil, err
 		}
 	}
@@ -92,20 +94,19 @@ func (m *machine) boot(ctx context.Context) error {
 		return fmt.Errorf("boot %s: %w", m.name, err)
 	}
 	var err error
-	m.qemu, err = m.lab.StartVM(m.name, lab.Command{Name: "qemu", Args: []string{
-		"qemu-system-x86_64", "-name", m.name, "-machine", "q35,accel=tcg", "-cpu", "Westmere",
-		"-smp", "1", "-m", "700",
+	m.qemu, err = m.lab.StartVM(m.name, lab.Command{Name: "qemu", Args: slices.Concat(m.image.qemu, []string{
+		"-name", m.name, "-smp", "1", "-m", "700",
 		"-nodefaults", "-no-user-config", "-display", "none", "-no-reboot", "-serial", "stdio",
 		"-qmp", "unix:" + m.monitorSocket() + ",server=on,wait=off",
-		"-kernel", filepath.Join(m.image, "vmlinuz"), "-initrd", filepath.Join(m.image, "initrd"),
-		"-append", "console=ttyS0 quiet net.ifnames=0 mitigations=off systemd.getty_auto=no" +
+		"-kernel", filepath.Join(m.image.dir, "vmlinuz"), "-initrd", filepath.Join(m.image.dir, "initrd"),
+		"-append", m.image.kernelArgs + " quiet net.ifnames=0 mitigations=off systemd.getty_auto=no" +
 			" vm.name=" + m.name + " vm.address=" + m.address() + "/24",
 		"-drive", "if=virtio,format=qcow2,file=" + m.disk,
 		"-netdev", "tap,id=lan,script=no,downscript=no,ifname=" + m.name,
 		"-device", "virtio-net-pci,netdev=lan,mac=" + m.mac().String(),
 		"-virtfs", "local,security_model=none,mount_tag=share,path=" + filepath.Dir(m.share),
 		"-virtfs", "local,security_model=none,readonly=on,mount_tag=tree,path=" + m.tree,
-	}})
+	})})
 	if err != nil {
 		return err
 	}

@@ -8,6 +8,8 @@
 // load balancer as docs/migrate-lvs.md says. The exit code is 0 only if two owners were never
 // observed except for one lease after such a pause, every failover succeeded and all tests passed.
 //
+// With -member, a single machine of another platform runs beside two native nodes instead; see runMember.
+//
 // It requires root and the packages listed in the Makefile. The image is built once per release;
 // see image.sh.
 package main
@@ -41,6 +43,19 @@ type options struct {
 	lease  time.Duration
 	quick  bool
 	fault  string
+	member string
+}
+
+// platform returns the platform that the flags select.
+func (o options) platform() (platform, error) {
+	if o.member == "" {
+		return debianPlatform(o.debian), nil
+	}
+	i := slices.IndexFunc(memberPlatforms, func(p platform) bool { return p.name == o.member })
+	if i < 0 {
+		return platform{}, fmt.Errorf("-member is %q, want arm64 or selinux", o.member)
+	}
+	return memberPlatforms[i], nil
 }
 
 // selects reports whether the flags select the fault.
@@ -68,6 +83,7 @@ func main() {
 	flag.BoolVar(&opt.quick, "quick", false,
 		"run only the time services, a subset of the faults, and the fence's tests")
 	flag.StringVar(&opt.fault, "fault", "", "run only the faults whose name contains this text, and no other tests")
+	flag.StringVar(&opt.member, "member", "", "test only one machine of this platform, arm64 or selinux, beside two native nodes")
 	flag.Parse()
 
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -95,7 +111,10 @@ func run(ctx context.Context, opt options) (err error) {
 		}
 	}
 	r := &report{started: time.Now(), Debian: opt.debian}
-	image, err := r.ensureImage(ctx, opt)
+	if opt.member != "" {
+		r.Debian = memberRelease
+	}
+	img, err := r.ensureImage(ctx, opt)
 	if err != nil {
 		return err
 	}
@@ -108,11 +127,14 @@ func run(ctx context.Context, opt options) (err error) {
 	if err := os.MkdirAll(opt.out, 0o755); err != nil {
 		return fmt.Errorf("create %s: %w", opt.out, err)
 	}
-	if opt.selectsCluster() {
-		err = withLab(opt.out, func(l *lab.Lab, share string) error { return r.runCluster(ctx, l, opt, image, share) })
+	switch {
+	case opt.member != "":
+		err = withLab(opt.out, func(l *lab.Lab, share string) error { return r.runMember(ctx, l, opt, img, share) })
+	case opt.selectsCluster():
+		err = withLab(opt.out, func(l *lab.Lab, share string) error { return r.runCluster(ctx, l, opt, img, share) })
 	}
-	if err == nil && opt.selectsLVS() {
-		err = r.runLVS(ctx, opt, image)
+	if err == nil && opt.member == "" && opt.selectsLVS() {
+		err = r.runLVS(ctx, opt, img)
 	}
 	err = errors.Join(err, r.write(filepath.Join(opt.out, "vm.json")), r.failure())
 	if err != nil {
@@ -155,30 +177,33 @@ type report struct {
 	Tests   []*suite      `json:"tests"`
 }
 
-// ensureImage returns the directory of the image for the Debian release. It builds the image unless
-// a complete one exists.
-func (r *report) ensureImage(ctx context.Context, opt options) (string, error) {
-	dir := filepath.Join(opt.images, opt.debian)
-	release := filepath.Join(dir, "release")
+// ensureImage returns the image of the selected platform. It builds the image unless a complete one exists.
+func (r *report) ensureImage(ctx context.Context, opt options) (image, error) {
+	p, err := opt.platform()
+	if err != nil {
+		return image{}, err
+	}
+	img := image{p, filepath.Join(opt.images, p.name)}
+	release := filepath.Join(img.dir, "release")
 	if _, err := os.Stat(release); errors.Is(err, os.ErrNotExist) {
-		r.logf("building the image for %s (first run only; takes about 5 minutes)", opt.debian)
-		cmd := exec.CommandContext(ctx, "tests/tools/vm/image.sh", opt.debian, dir)
+		r.logf("building the image for %s (first run only; takes about 5 minutes)", p.name)
+		cmd := exec.CommandContext(ctx, "tests/tools/vm/"+p.build[0], append([]string{img.dir}, p.build[1:]...)...)
 		cmd.Stdout = os.Stdout
 		cmd.Stderr = os.Stderr
 		if err := cmd.Run(); err != nil {
-			return "", fmt.Errorf("build the image: %w", err)
+			return img, fmt.Errorf("build the image: %w", err)
 		}
 	}
 	b, err := os.ReadFile(release)
 	if err != nil {
-		return "", fmt.Errorf("read the image's release: %w", err)
+		return img, fmt.Errorf("read the image's release: %w", err)
 	}
 	r.Linux = strings.TrimSpace(string(b))
-	return dir, nil
+	return img, nil
 }
 
 // runCluster boots the machines, injects the faults, and runs the test suites.
-func (r *report) runCluster(ctx context.Context, l *lab.Lab, opt options, image, share string) error {
+func (r *report) runCluster(ctx context.Context, l *lab.Lab, opt options, img image, share string) error {
 	r.logf("booting %d machines with Linux %s", nodes, r.Linux)
 	packages := suites
 	switch {
@@ -187,7 +212,7 @@ func (r *report) runCluster(ctx context.Context, l *lab.Lab, opt options, image,
 	case opt.quick:
 		packages = suites[:1]
 	}
-	machines, err := bootMachines(ctx, l, nodes, image, func() (err error) {
+	machines, err := bootMachines(ctx, l, nodes, img, func() (err error) {
 		if r.Tests, err = compile(ctx, packages, share); err != nil {
 			return err
 		}
