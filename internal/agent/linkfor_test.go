@@ -86,3 +86,33 @@ func TestIPv6VIPFollowsIPv4VIPs(t *testing.T) {
 		}
 	}
 }
+
+// A lookupCounter counts the calls of LinkFor.
+type lookupCounter struct {
+	hostWithoutPrefix
+	calls *int
+}
+
+func (h lookupCounter) LinkFor(addr netip.Addr, current string) (string, error) {
+	*h.calls++
+	return h.hostWithoutPrefix.LinkFor(addr, current)
+}
+
+func TestIPv6VIPsShareTheLookupOfIPv4VIPs(t *testing.T) {
+	const perFamily = 100
+	e := &core.ResolveLinks{}
+	for i := range perFamily {
+		e.Group.Addresses = append(e.Group.Addresses,
+			netip.MustParsePrefix(fmt.Sprintf("10.0.1.%d/24", i+1)), netip.MustParsePrefix(fmt.Sprintf("2001:db8::%d/64", i+1)))
+	}
+	var calls int
+	links := newLinkLookups(lookupCounter{calls: &calls})
+	for _, p := range e.Group.Addresses {
+		if link, _, err := links.forVIP(e, p.Addr()); link != "eth1" {
+			t.Fatalf("forVIP(%s) = %q, %v; want eth1", p, link, err)
+		}
+	}
+	if limit := 3 * perFamily; calls > limit {
+		t.Errorf("%d VIPs took %d calls of LinkFor, want at most %d", 2*perFamily, calls, limit)
+	}
+}

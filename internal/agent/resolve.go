@@ -33,6 +33,8 @@ func (a *Agent) submitResolve(e core.ResolveLinks) {
 type linkLookups struct {
 	host  Host
 	names map[linkQuery]string // the successful results of Host.LinkByName
+	// The results of ipv4Link. Each takes a lookup for every IPv4 VIP of the group.
+	ipv4Links map[*core.ResolveLinks]string
 }
 
 // A linkQuery holds the arguments on which the result of Host.LinkByName depends.
@@ -42,7 +44,7 @@ type linkQuery struct {
 }
 
 func newLinkLookups(host Host) *linkLookups {
-	return &linkLookups{host: host, names: map[linkQuery]string{}}
+	return &linkLookups{host: host, names: map[linkQuery]string{}, ipv4Links: map[*core.ResolveLinks]string{}}
 }
 
 // byName is like Host.LinkByName. Failures are not shared, because an error can name the address.
@@ -108,10 +110,7 @@ func (l *linkLookups) forVIP(e *core.ResolveLinks, addr netip.Addr) (link string
 	}
 	fallback := at.Link
 	if fallback == "" && addr.Is6() && errors.Is(err, vipctl.ErrNoSubnet) {
-		fallback = e.Group.IPv4Interface(func(v4 netip.Addr) string {
-			name, _, _ := l.forVIP(e, v4) // resolve reports the error for that VIP
-			return name
-		})
+		fallback = l.ipv4Link(e)
 	}
 	if fallback == "" {
 		return "", nil, err
@@ -123,4 +122,17 @@ func (l *linkLookups) forVIP(e *core.ResolveLinks, addr netip.Addr) (link string
 		return "", nil, ipv6Err // the reason why the host has no address there
 	}
 	return fallback, fmt.Errorf("%s stays on %s, although %w", addr, fallback, err), nil
+}
+
+// ipv4Link returns the interface that the IPv4 VIPs of a request share, or "" if there is none.
+func (l *linkLookups) ipv4Link(e *core.ResolveLinks) string {
+	link, known := l.ipv4Links[e]
+	if !known {
+		link = e.Group.IPv4Interface(func(v4 netip.Addr) string {
+			name, _, _ := l.forVIP(e, v4) // resolve reports the error for that VIP
+			return name
+		})
+		l.ipv4Links[e] = link
+	}
+	return link
 }

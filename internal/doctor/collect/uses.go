@@ -19,19 +19,24 @@ const noInterface = "any interface"
 type InterfaceResolver func(fsm.Group, netip.Addr) string
 
 // NewInterfaceResolver returns a resolver backed by a single snapshot of the kernel's state,
-// because it may be called for thousands of VIPs.
+// because it may be called for thousands of VIPs. It is not safe for concurrent use.
 func NewInterfaceResolver(k *kernel.Kernel) InterfaceResolver {
 	v, err := k.CachedSnapshot()
+	ipv4Links := map[string]string{} // by group name
 	var resolve InterfaceResolver
 	resolve = func(g fsm.Group, a netip.Addr) string {
 		if name := g.InterfaceOf(a); name != "" || err != nil {
 			return name
 		}
 		name, err := v.LinkFor(a, "")
-		if a.Is6() && errors.Is(err, vipctl.ErrNoSubnet) { // as the agent does
-			return g.IPv4Interface(func(v4 netip.Addr) string { return resolve(g, v4) })
+		if a.Is4() || !errors.Is(err, vipctl.ErrNoSubnet) {
+			return name
 		}
-		return name
+		// As in the agent, such an IPv6 VIP follows the group's IPv4 VIPs.
+		if _, known := ipv4Links[g.Name]; !known {
+			ipv4Links[g.Name] = g.IPv4Interface(func(v4 netip.Addr) string { return resolve(g, v4) })
+		}
+		return ipv4Links[g.Name]
 	}
 	return resolve
 }
