@@ -23,11 +23,13 @@ type drive struct {
 	c *testCluster
 	// syncTime is the median time.Duration of a sync. Zero stands for a disk that needs about 1 ms.
 	syncTime atomic.Int64
+	// steady makes every sync take exactly syncTime.
+	steady atomic.Bool
 }
 
-// sync waits for n syncs, each of which takes between half and one and a half times the median.
-// Nothing is delayed until the cluster has formed, because until then nodes hold mutexes while
-// writing, which would keep virtual time from advancing.
+// sync waits for n syncs. Unless the drive is steady, each takes between half and one and a half
+// times the median. Nothing is delayed until the cluster has formed, because until then nodes hold
+// mutexes while writing, which would keep virtual time from advancing.
 func (d *drive) sync(n int) {
 	if !d.c.slowDisks.Load() {
 		return
@@ -35,6 +37,10 @@ func (d *drive) sync(n int) {
 	median := time.Duration(d.syncTime.Load())
 	if median == 0 {
 		time.Sleep(time.Duration(n) * d.c.net.jitter(250*time.Microsecond, 2*time.Millisecond))
+		return
+	}
+	if d.steady.Load() {
+		time.Sleep(time.Duration(n) * median)
 		return
 	}
 	var total time.Duration
@@ -59,6 +65,15 @@ func (c *testCluster) drives() (all []*drive) {
 func (c *testCluster) setSyncTime(median time.Duration) {
 	for _, d := range c.drives() {
 		d.syncTime.Store(int64(median))
+	}
+}
+
+// setSteadySyncTime is like setSyncTime, but without jitter. A test needs steady drives if it depends
+// on the sync time that the nodes measure, which is the median of only five samples.
+func (c *testCluster) setSteadySyncTime(sync time.Duration) {
+	c.setSyncTime(sync)
+	for _, d := range c.drives() {
+		d.steady.Store(true)
 	}
 }
 

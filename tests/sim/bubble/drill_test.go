@@ -89,7 +89,7 @@ func TestDrillOnSlowDisks(t *testing.T) {
 		c, drills := formWithDrills(t, *first, fsm.Witness, 3*time.Second)
 		standby := c.hosts[1-c.owner().i]
 		c.prepare(standby)
-		c.setSyncTime(180 * time.Millisecond)
+		c.setSteadySyncTime(180 * time.Millisecond)
 		c.run(2 * time.Minute)
 		report := c.checkDrill(drills[standby], true, 5*time.Second)
 		if report.WorstFailoverMS <= float64(report.DurationMS) {
