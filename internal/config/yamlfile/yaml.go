@@ -42,6 +42,9 @@ func (r *Report) Parse(b []byte) *yaml.Node {
 	if !ok {
 		return nil
 	}
+	if !r.checkTagDirectives(b) {
+		return nil
+	}
 	root := r.loadDocument(b)
 	if root == nil {
 		return nil
