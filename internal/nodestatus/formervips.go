@@ -8,4 +8,6 @@ const MaxFormerVIPs = 64
 type FormerVIPs struct {
 	Count     int      `json:"count"`     // Number of such addresses.
 	Addresses []string `json:"addresses"` // The lowest 64 of them, in ascending order.
+	// The fence's list is full, so this host cannot block a new VIP, and holds no group that has one.
+	Full bool `json:"full,omitempty"`
 }

@@ -126,11 +126,10 @@ var kernelCatalog = map[finding.ID]catalogEntry{
 	finding.FormerVIP: {
 		cause: "An address was removed from the cluster configuration. It stays blocked, because it could become " +
 			"a VIP again while this node is partitioned.",
-		impact: "this host cannot use the address for proxy ARP, for NAT or on its loopback interface",
-		advice: "if this host needs the address for that, run there: `ip link add unblock type bridge && " +
-			"ip address add ADDRESS dev unblock && ip route flush table local dev unblock && sleep 3; " +
-			"ip link del unblock`",
-		topic: "addresses.md#reuse-a-former-vip",
+		impact: "this host cannot use the address for proxy ARP, for NAT or on its loopback interface. With 65,536 " +
+			"present and former VIPs the list is full, and the node holds no group with a new VIP",
+		advice: "if this host needs the address, or the list is nearly full, run there: " + unblockCommand,
+		topic:  "addresses.md#reuse-a-former-vip",
 	},
 	finding.NewDevices: {
 		cause: "The kernel has no nftables ARP support, which quorate uses to fence interfaces that are created " +

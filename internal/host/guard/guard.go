@@ -45,7 +45,7 @@ func (b Blocklist) Enforce(f *fence.Fence, k *kernel.Kernel) error {
 	if err != nil {
 		return err
 	}
-	if err := f.SetBlocklist(slices.Concat(current, addrs)); err != nil {
+	if err := f.SetBlocklist(firstThatFit(current, addrs)); err != nil {
 		return err
 	}
 	if err := b.allowRealServer(f, k); err != nil {
