@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quorate/quorate/internal/protocol/feature"
 	"github.com/quorate/quorate/internal/util/enum"
 )
 
@@ -146,6 +147,14 @@ func (e *Event) measuredOutage() (time.Duration, bool) {
 		out += e.Phases.Detected + e.Phases.Elected + e.Phases.Committed
 	}
 	return out, true
+}
+
+// capBefore limits e.Before to the outage that the new owner has measured on its monotonic clock. Before is the
+// difference of two wall clock readings, and NTP can step the clocks between them by years, for example on a
+// host without a battery. Without that measurement, the start of the outage is unknown.
+func (e *Event) capBefore(o TakeoverTiming) {
+	e.StartUnknown = e.StartUnknown || e.Before > 0 && o.Outage <= 0
+	e.Before = min(e.Before, max(0, o.Outage))
 }
 
 // extendOutage lengthens one phase if the phases add up to less than the given outage. The leader
@@ -353,6 +362,9 @@ func (s *State) applyReport(index uint64, c Command) {
 			e.Phases.Bound = max(0, o.Bound)
 			e.Phases.Announced = max(0, o.Announced)
 			e.StartUnknown = e.StartUnknown || o.StartUnknown
+			if feature.CappedOutages.In(s.Level) {
+				e.capBefore(o)
+			}
 			e.extendOutage(o.Outage)
 		}
 	}

@@ -221,3 +221,32 @@ func TestMinOutage(t *testing.T) {
 		t.Errorf("MinOutage() with an unknown start = %v, %v; want 2s, true", d, ok)
 	}
 }
+
+// NTP sets the clocks of hosts without a battery while a group has no owner.
+func TestClockStepIsNoOutage(t *testing.T) {
+	const step = 57 * 365 * 24 * time.Hour
+	at := time.Unix(60, 0)
+	for _, tt := range []struct {
+		level    uint8
+		measured time.Duration // zero if the new owner could not measure the outage
+		want     time.Duration
+		known    bool
+	}{
+		{11, 9 * time.Second, step, true}, // stored entries must apply as before
+		{12, 9 * time.Second, 9 * time.Second, true},
+		{12, 0, 0, false},
+	} {
+		s := formed(t, web)
+		s.Level = tt.level
+		s = mustApply(t, s,
+			Command{At: at, Assign: &Assign{Group: "web", Owner: a, Reason: ReasonFirstOwner}},
+			Command{At: at, Assign: &Assign{Group: "web", Seen: 2, Reason: ReasonNoHealthyNode}},
+			Command{At: at.Add(step), Assign: &Assign{Group: "web", Owner: b, Seen: 3, Reason: ReasonCheckRecovered}},
+			report(TakeoverTiming{Group: "web", Epoch: 4, Outage: tt.measured}))
+		e, _ := s.OwnerChange("web", 4)
+		if got, known := e.Outage(); got != tt.want || known != tt.known {
+			t.Errorf("at level %d, with a measured outage of %v: Outage() = %v, %v; want %v, %v",
+				tt.level, tt.measured, got, known, tt.want, tt.known)
+		}
+	}
+}

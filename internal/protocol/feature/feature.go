@@ -117,6 +117,13 @@ const (
 	DaemonStopHook Gate = 11 // the hook named stop
 )
 
+// Level 12.
+const (
+	// With CappedOutages, the new owner's report limits fsm.Event.Before, which comes from wall clocks. A node
+	// of an earlier release would compute another history.
+	CappedOutages Gate = 12
+)
+
 // In reports whether a cluster or a node at the given level has the feature.
 func (g Gate) In(level uint8) bool {
 	if level == 2 || level == 3 { // never released, and equivalent to level 4
