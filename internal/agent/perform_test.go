@@ -187,3 +187,33 @@ func TestEqualDeadlinesShareOneWrite(t *testing.T) {
 		}
 	}
 }
+
+// An orderRecorder is a fence and an executor that records the writes and the jobs for the LAN worker.
+type orderRecorder struct {
+	Nop
+	Executor
+	calls []string
+}
+
+func (r *orderRecorder) SubmitLAN(func()) { r.calls = append(r.calls, "advert") }
+
+func (r *orderRecorder) Set(addrs []netip.Addr, _ election.Instant) error {
+	r.calls = append(r.calls, fmt.Sprint("write ", len(addrs)))
+	return nil
+}
+
+// With a lease near three advert intervals, each group advertises before each extension of its lease.
+func TestAdvertsPrecedeOneFenceWrite(t *testing.T) {
+	r := &orderRecorder{}
+	a := New(Config{Now: func() election.Instant { return 0 }, Fence: r, Executor: r, Log: slog.New(slog.DiscardHandler)})
+	var effects []core.Effect
+	for _, group := range []string{"a", "b", "c"} {
+		effects = append(effects, core.Advertise{Group: group},
+			core.SetFence{Group: group, Addrs: []netip.Addr{vip.Addr()}, Until: 1000})
+	}
+	// The first advert of a takeover must follow the write that opens the fence.
+	a.performInOrder(append(effects, core.Advertise{Group: "c"}))
+	if want := []string{"advert", "advert", "advert", "write 3", "advert"}; !slices.Equal(r.calls, want) {
+		t.Errorf("calls = %q, want %q", r.calls, want)
+	}
+}
