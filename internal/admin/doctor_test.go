@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net/netip"
 	"slices"
 	"testing"
@@ -125,4 +126,17 @@ func FuzzFacts(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestDoctorNamesOmittedNodes(t *testing.T) {
+	var st nodestatus.Status
+	for i := range doctor.MaxNodes + 2 {
+		st.Members = append(st.Members, nodestatus.MemberStatus{Name: fmt.Sprint("n", i), Instance: fmt.Sprint(i)})
+	}
+	st.Instance = fmt.Sprint(doctor.MaxNodes + 1)
+	nodes, omitted := Diagnostics{&Node{}}.selectNodes(st)
+	if want := []string{"n63", "n64"}; len(nodes) != doctor.MaxNodes || nodes[0].Name != "n65" || !slices.Equal(omitted, want) {
+		t.Errorf("selectNodes() on n65 = %d nodes from %s on, without %q; want %d from n65 on, without %q",
+			len(nodes), nodes[0].Name, omitted, doctor.MaxNodes, want)
+	}
 }
