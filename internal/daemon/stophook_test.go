@@ -15,16 +15,17 @@ import (
 )
 
 func TestStopHooks(t *testing.T) {
+	const both = "own web stop shutdown\nall web stop shutdown\n"
 	for name, tt := range map[string]struct {
 		role     fsm.Role
 		isShadow bool
 		used     time.Duration // by the expendable hooks that ran earlier in the stop
 		want     string
 	}{
-		"member":       {role: fsm.Member, want: "own web stop shutdown\nall web stop shutdown\n"},
+		"member":       {role: fsm.Member, want: both},
 		"witness":      {role: fsm.Witness},
 		"shadow mode":  {role: fsm.Member, isShadow: true},
-		"no time left": {role: fsm.Member, used: protocol.ExpendableStopTimeout},
+		"no time left": {role: fsm.Member, used: protocol.ExpendableStopTimeout, want: both},
 	} {
 		out := filepath.Join(t.TempDir(), "out")
 		failAfterEcho := func(word string) fsm.Hooks {
@@ -38,6 +39,9 @@ func TestStopHooks(t *testing.T) {
 			n.services.listStopHooks = n.listStopHooks
 		}
 		n.services.expendableTime = tt.used
+		if tt.used > 0 {
+			n.services.hooks.CutShortExpendable()
+		}
 		n.services.startHooks(t.Context())()
 		if got, _ := os.ReadFile(out); string(got) != tt.want {
 			t.Errorf("%s: the stop hooks wrote %q, want %q", name, got, tt.want)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/quorate/quorate/internal/hooks"
 	"github.com/quorate/quorate/internal/protocol"
+	"github.com/quorate/quorate/internal/util/slicesx"
 	"github.com/quorate/quorate/internal/util/subprocess"
 	"github.com/quorate/quorate/internal/util/syncx"
 )
@@ -33,6 +34,7 @@ const (
 // hookRunner is the part of hooks.Runner that superviseStop needs.
 type hookRunner interface {
 	Running() []hooks.Program
+	CutShort(hooks.Program)
 	CutShortExpendable()
 }
 
@@ -53,12 +55,17 @@ func awaitShutdown(ctx context.Context, begun <-chan struct{}, send func(state s
 //
 // Expendable hooks are cut short after protocol.ExpendableStopTimeout. systemd may queue the jobs of
 // other units behind the daemon's stop, so a script that runs systemctl would wait for its whole timeout of an
-// hour. superviseStop returns how long expendable hooks have run.
+// hour. One from before the stop is cut short sooner, and has its own time, so that the hooks behind it get their
+// turn. superviseStop returns how long the other expendable hooks have run.
 func superviseStop(ctx context.Context, runner hookRunner, send func(state string), log *slog.Logger) time.Duration {
 	extender := newTimeoutExtender(send)
 	began := time.Now()
 	var expendableTime time.Duration
 	var logged hooks.Program
+	isEarlier := func(p hooks.Program) bool {
+		// The agent can start the first hook of the stop just before this function begins.
+		return p.IsExpendable && (p.Hook.IsStart() || began.Sub(p.Started) > time.Second)
+	}
 	for syncx.Sleep(ctx, hookPollInterval) {
 		running := runner.Running()
 		if len(running) == 0 {
@@ -69,7 +76,12 @@ func superviseStop(ctx context.Context, runner hookRunner, send func(state strin
 			logged = p
 			log.Info("the stop is waiting for a hook", "group", p.Group, "state", string(p.Hook), "program", p.Path)
 		}
-		if slices.ContainsFunc(running, func(p hooks.Program) bool { return p.IsExpendable }) {
+		if time.Since(began) >= protocol.EarlierHookStopTimeout {
+			for _, p := range slicesx.Filter(running, isEarlier) {
+				runner.CutShort(p)
+			}
+		}
+		if slices.ContainsFunc(running, func(p hooks.Program) bool { return p.IsExpendable && !isEarlier(p) }) {
 			expendableTime += hookPollInterval
 		}
 		if expendableTime >= protocol.ExpendableStopTimeout {

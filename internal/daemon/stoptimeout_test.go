@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/hooks"
 	"github.com/quorate/quorate/internal/protocol"
 	"github.com/quorate/quorate/tests/testutil/must"
@@ -27,6 +28,7 @@ type fakeHook struct {
 	path       string
 	takes      time.Duration
 	expendable bool
+	hook       core.Hook
 }
 
 func (r *fakeRunner) Running() []hooks.Program {
@@ -39,11 +41,13 @@ func (r *fakeRunner) Running() []hooks.Program {
 		case h.path == "":
 			return nil
 		default:
-			return []hooks.Program{{Group: "web", Path: h.path, IsExpendable: h.expendable, Started: r.start.Add(r.end)}}
+			return []hooks.Program{{Group: "web", Hook: h.hook, Path: h.path, IsExpendable: h.expendable, Started: r.start.Add(r.end)}}
 		}
 	}
 	return nil
 }
+
+func (r *fakeRunner) CutShort(hooks.Program) { r.hooks[0].takes = time.Since(r.start) - r.end }
 
 func (r *fakeRunner) CutShortExpendable() { r.isCut = true }
 
@@ -51,8 +55,9 @@ func (r *fakeRunner) CutShortExpendable() { r.isCut = true }
 // not extended once they have finished, and that the log names each slow hook once.
 func TestSuperviseStop(t *testing.T) {
 	const long = 10 * time.Minute
-	imported := func(d time.Duration) fakeHook { return fakeHook{"/imported", d, true} }
-	essential := fakeHook{"/essential", long, false}
+	imported := func(d time.Duration) fakeHook { return fakeHook{"/imported", d, true, core.HookBackup} }
+	endlessMaster := fakeHook{"/master", long, true, core.HookActive}
+	essential := fakeHook{"/essential", long, false, core.HookActive}
 	for name, tt := range map[string]struct {
 		hooks    []fakeHook
 		wantEnd  time.Duration
@@ -61,6 +66,7 @@ func TestSuperviseStop(t *testing.T) {
 		"essential hook":              {[]fakeHook{essential}, long, 1},
 		"expendable hook":             {[]fakeHook{imported(long)}, 10 * time.Second, 1},
 		"short expendable hook":       {[]fakeHook{imported(9 * time.Second)}, 9 * time.Second, 1},
+		"endless notify_master":       {[]fakeHook{endlessMaster, imported(9 * time.Second)}, 14 * time.Second, 2},
 		"two expendable hooks":        {[]fakeHook{imported(6 * time.Second), imported(6 * time.Second)}, 10 * time.Second, 2},
 		"expendable, then essential":  {[]fakeHook{imported(long), essential}, 10*time.Second + long, 2},
 		"essential, then expendable":  {[]fakeHook{essential, imported(long)}, long + 10*time.Second, 2},

@@ -289,3 +289,15 @@ func TestCutShortExpendable(t *testing.T) {
 		t.Errorf("result of the essential hook = %+v, want success", got)
 	}
 }
+
+func TestCutShortLetsNextProgramRun(t *testing.T) {
+	r, rec := newRunner(t)
+	r.Start(activeHook("web", rec.argv(`echo started >>$OUT; sleep 1000`)))
+	r.Start(activeHook("web", rec.argv(`true`)))
+	rec.await(t, 1)
+	r.CutShort(r.Running()[0])
+	first, second := rec.result(t).Err, rec.result(t).Err
+	if err := errors.Join(first, second); !errors.Is(err, errCutShort) || first != nil && second != nil {
+		t.Errorf("results after CutShort() = %v and %v, want one program cut short and one success", first, second)
+	}
+}
