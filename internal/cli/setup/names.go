@@ -71,7 +71,13 @@ func (f Files) checkIdentity(req JoinRequest, addr netip.Addr, cluster ClusterIn
 	// A witness needs no priority, but must not take the name of a host that has one.
 	isUnlistedWitness := req.Witness && !slices.Contains(f.listedNames(cluster), req.Node)
 	switch {
-	case isUnlistedWitness || slices.Contains(id.Names, req.Node):
+	case isUnlistedWitness:
+		return nil
+	case req.Witness && slices.Contains(id.Names, req.Node):
+		return fmt.Errorf("this host cannot join as the witness %s, because the imported file %s on node %s has a "+
+			"priority for %[1]s, and a witness holds no VIP: run the same command without --witness, or with another "+
+			"name after --node", req.Node, file, f.Config.Node)
+	case slices.Contains(id.Names, req.Node):
 		return nil
 	case len(id.Names) > 0:
 		return fmt.Errorf("this host cannot join as %s, because the imported priorities and scripts in %s on node %s "+

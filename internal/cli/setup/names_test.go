@@ -92,6 +92,7 @@ func TestJoinWithImportedFile(t *testing.T) {
 	}{
 		{"lb2", "127.0.0.2", false, "run the same command with --node n2"},
 		{"n1", "127.0.0.2", false, "run the same command with --node n2"},
+		{"n2", "127.0.0.2", true, "cannot join as the witness n2"},
 		{"n3", "127.0.0.3", false, "has no priority for the host at 127.0.0.3"},
 		{"n2", "127.0.0.3", false, "has no priority for the host at 127.0.0.3"},
 		{"n2", "127.0.0.3", true, "has no priority for the host at 127.0.0.3"},
