@@ -208,6 +208,8 @@ func TestEveryKeyword(t *testing.T) {
 	// script, or a missing interface or node name.
 	contextOnly := strings.Fields(`auth_pass unicast_src_ip mcast_src_ip native_ipv6 v3_checksum_as_v2 router_id
 		default_interface script_user enable_script_security`)
+	// The importer decides from the rest of the file how to report these, so the grammar has no text for them.
+	reportedLater := strings.Fields("vrrp_startup_delay vrrp_delay_after_boot unicast_fault_no_peer")
 	n := 0
 	testKeyword := func(text, word string, k grammar.Keyword) {
 		value, ok := values[word]
@@ -237,7 +239,11 @@ func TestEveryKeyword(t *testing.T) {
 				}
 				return string(res.YAML) + report.String()
 			}
-			isUnneeded := !k.Translated && k.Class == "" && (k.StandaloneLoss == "" || mode == config.ElectRaft)
+			textForMode := k.StandaloneLoss
+			if mode == config.ElectRaft {
+				textForMode = k.ClusterChange
+			}
+			isUnneeded := !k.Translated && k.Class == "" && textForMode == "" && !slices.Contains(reportedLater, word)
 			hasEffect := result(word+" "+value) != result("")
 			if hasEffect == isUnneeded && !slices.Contains(contextOnly, word) {
 				t.Errorf("with election: %v, the line \"%s %s\" changes the output or the report = %t, want %t",

@@ -3,6 +3,7 @@ package keepalived
 import (
 	"cmp"
 	"net/netip"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -116,8 +117,22 @@ func (n *node) readInstance(s *statement) {
 		in.readStatement(st)
 	}
 	in.applyDefaults()
+	in.reportOverrides()
 	n.instances = append(n.instances, in)
 	n.instanceByName[name] = in
+}
+
+// reportOverrides reports the keywords that matter only beside, or without, another one.
+func (in *instance) reportOverrides() {
+	preempt, noPreempt := in.stmt.find("preempt"), in.byKeyword["nopreempt"]
+	if preempt != nil && noPreempt != nil && slices.Index(in.stmt.block, preempt) > slices.Index(in.stmt.block, noPreempt) {
+		in.report(preempt, Decision, "cancels the earlier nopreempt in keepalived, so this node takes the VIP back; "+
+			"imported as preempt: false; set preempt: true to keep that")
+	}
+	if len(in.Unicast) == 0 {
+		in.report(in.stmt.find("unicast_fault_no_peer"), Decision, "without a unicast peer, keepalived keeps this "+
+			"instance in the state FAULT, but quorate serves its VIPs; remove the group if they must stay down")
+	}
 }
 
 // readStatement applies one statement of the instance. Settings that depend on other statements are

@@ -41,10 +41,14 @@ func (n *node) filterStatements(known grammar.Keywords, scope string, all []*sta
 			}
 		case slices.Contains(strings.Fields(k.HarmlessValues), s.arg(0)),
 			k.Class == Lost && k.Shape == grammar.Value && isOff(s.arg(0)),
-			k.Class == "" && (k.StandaloneLoss == "" || !n.isStandalone()):
+			k.Class == "" && k.StandaloneLoss == "":
 			// quorate does not need the keyword, so there is nothing to report.
-		case k.Class == "":
+		case k.Class == "" && n.isStandalone():
 			n.report(s, Lost, k.StandaloneLoss)
+		case k.Class == "":
+			if k.ClusterChange != "" {
+				n.report(s, Changed, k.ClusterChange)
+			}
 		case k.Class == LVS && n.balancer.first == nil:
 			n.report(s, LVS, "quorate has no load balancer; the file has no virtual_server, so this matters only if "+
 				"another program configures IPVS")

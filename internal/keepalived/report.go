@@ -39,6 +39,15 @@ type Finding struct {
 	Text    string
 }
 
+// rank returns the position of the finding's section in the report.
+func (f Finding) rank() int {
+	rank := slices.Index(classOrder, f.Class)
+	if f.Subject == subjectGradual {
+		rank += len(classOrder)
+	}
+	return rank
+}
+
 // Report lists the findings that a user must review when migrating from keepalived. It omits the
 // statements that were translated without a change in meaning.
 type Report struct {
@@ -81,13 +90,14 @@ func (r *Report) report(s *statement, c Class, text string, values ...any) {
 	}
 }
 
-// WriteTo writes the report in human-readable form, with the most important findings last. Findings
-// of one class with the same text share one note.
+// WriteTo writes the report in human-readable form, with the most important findings last. Only
+// those that concern just the gradual migration, which few users take, follow them. Findings of one
+// class with the same text share one note.
 func (r *Report) WriteTo(w io.Writer) (int64, error) {
 	all := slices.Clone(r.Findings)
 	slices.SortStableFunc(all, func(a, b Finding) int {
 		return cmp.Or(
-			slices.Index(classOrder, a.Class)-slices.Index(classOrder, b.Class),
+			a.rank()-b.rank(),
 			cmp.Compare(a.File, b.File),
 			a.Line-b.Line,
 			cmp.Compare(a.Subject+a.Text, b.Subject+b.Text),

@@ -5,7 +5,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/util/slicesx"
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
@@ -21,6 +23,11 @@ func (t *translation) setTiming(c *config.Config) {
 		t.lengthenAdvertInterval(g, c.ServeTime())
 	}
 	t.addFailbackWait()
+	for _, n := range t.nodes {
+		for _, s := range n.global.startupDelays {
+			t.reportStartupDelay(s)
+		}
+	}
 }
 
 // downTime returns how long keepalived waits without an advert before it takes over, apart from the
@@ -74,4 +81,21 @@ func (t *translation) addFailbackWait() {
 			g.Preempt.Delay += waitByRoot[roots[i]]
 		}
 	}
+}
+
+// reportStartupDelay reports a statement by which keepalived leaves the VIPs alone for a while after its start.
+func (t *translation) reportStartupDelay(s *statement) {
+	delay, err := time.ParseDuration(s.arg(0) + "s")
+	if err != nil || delay <= 0 { // keepalived has no delay either
+		return
+	}
+	const text = "a node that has just started can take a VIP at once. "
+	g, preempts := slicesx.Find(t.groups, func(g *group) bool { return g.Preempt.Yes })
+	if !preempts {
+		t.report(s, Lost, text+"If its service needs time, add a health check for the service")
+		return
+	}
+	closest := fsm.Preempt{Yes: true, Delay: g.Preempt.Delay + delay}
+	t.report(s, Lost, text+"For a failback, `preempt: %s` in %s comes closest, and likewise in other groups; "+
+		"it also delays the return of a node whose health check has recovered", config.FormatPreempt(closest), g.Name)
 }

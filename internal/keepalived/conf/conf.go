@@ -310,6 +310,11 @@ func (r *reader) include(pattern string, pos Pos) {
 			if rest, inDir := strings.CutPrefix(m, dir+"/"); !path.IsAbs(p) && (inDir || dir == ".") {
 				displayName = path.Join(displayDir, rest)
 			}
+			// Opening a FIFO would block for ever. readFile reports a file that cannot be examined.
+			if info, err := fs.Stat(r.fsys, m); err == nil && !info.Mode().IsRegular() {
+				r.addError(pos, "include "+pattern+": "+displayName+" is not a regular file", "remove it, or narrow the pattern")
+				continue
+			}
 			r.included = append(r.included, Inclusion{pos, pattern, m, isFromHost})
 			r.readFile(m, displayName)
 			if r.input > maxInput {

@@ -42,6 +42,8 @@ type Keyword struct {
 	// Text of the finding (class Lost) for a keyword that cannot be translated for election: vrrp,
 	// but can otherwise.
 	StandaloneLoss string
+	// Text of the finding (class Changed) for such a keyword in a cluster, if it matters there.
+	ClusterChange string
 	// Space-separated argument values with which the import can drop the keyword without changing
 	// behaviour.
 	HarmlessValues string

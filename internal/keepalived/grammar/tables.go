@@ -13,7 +13,9 @@ const (
 	startText    = "use ExecStartPre= in the systemd unit"
 	stopText     = "use ExecStopPost= in the systemd unit"
 	priorityText = "priority changes are not written to the FIFO; use the events and metrics instead"
-	QuorumText   = "a process health check does not count processes; use a command check that does"
+	pollingText  = "quorate learns of a lost link from the kernel, and does not poll the driver; check that " +
+		"`ip link` shows NO-CARRIER when the cable is out, or a failover takes about 4 s"
+	QuorumText = "a process health check does not count processes; use a command check that does"
 )
 
 var (
@@ -25,12 +27,14 @@ var (
 			"routers too, or set vrrp.unicast",
 	}
 	// downTimer sets how many adverts a Backup may miss before it takes over. A cluster detects a
-	// failed owner by its lease instead, so the setting matters only with election: vrrp.
+	// failed owner by its lease instead.
 	downTimer = Keyword{
 		Shape:          Value,
 		HarmlessValues: "3",
 		StandaloneLoss: "quorate always uses 3 (RFC 9568, section 6.1); " +
 			"a router with another value waits for a different time",
+		ClusterChange: "the imported lease covers three advert intervals, whatever this number; for keepalived's " +
+			"failover time, set lease to this number of intervals",
 	}
 )
 
@@ -58,8 +62,9 @@ var rootAndGlobalRows = []row{
 	{"net_namespace", reportedValue(Decision,
 		"set NetworkNamespacePath= in the systemd unit, or start the daemon in the namespace that has the interfaces")},
 	{"net_namespace_ipvs", reportedValue(LVS, lvsText)},
-	{"linkbeat_interfaces", Keyword{Shape: Opaque}},
-	{"linkbeat_use_polling namespace_with_ipsets instance use_pid_dir child_wait_time", unneeded},
+	{"linkbeat_interfaces", reportedBlock(Changed, pollingText)},
+	{"linkbeat_use_polling", reportedValue(Changed, pollingText)},
+	{"namespace_with_ipsets instance use_pid_dir child_wait_time", unneeded},
 }
 
 var Global = build(rootAndGlobalRows, []row{
@@ -87,6 +92,8 @@ var Global = build(rootAndGlobalRows, []row{
 		reportedValue(Lost, "quorate has no SNMP agent; use the Prometheus metrics")},
 	{"enable_dbus dbus_service_name dbus_no_interface_name",
 		reportedValue(Lost, "quorate has no D-Bus interface; use the API on the Unix socket")},
+	{"reload_time_file", reportedValue(Changed, "quorate applies no change at a set time; run quorate apply from a "+
+		"systemd timer")},
 	{"umask", reportedValue(Changed, "set UMask= in quorate's systemd unit instead")},
 	{`set_supplementary_groups vrrp_priority vrrp_no_swap vrrp_rt_priority
 		vrrp_cpu_affinity vrrp_rlimit_rttime vrrp_rlimit_rtime`,
@@ -106,7 +113,7 @@ var Global = build(rootAndGlobalRows, []row{
 		vrrp_rx_bufs_policy vrrp_rx_bufs_multiplier process_monitor_rcv_bufs process_monitor_rcv_bufs_force
 		vrrp_netlink_cmd_rcv_bufs vrrp_netlink_cmd_rcv_bufs_force
 		vrrp_netlink_monitor_rcv_bufs vrrp_netlink_monitor_rcv_bufs_force
-		reload_check_config reload_time_file reload_repeat reload_file include_check tmp_config_directory config_save_dir
+		reload_check_config reload_repeat reload_file include_check tmp_config_directory config_save_dir
 		process_names vrrp_process_name checker_process_name bfd_process_name parent_process_name use_symlink_paths
 		checker_priority checker_no_swap checker_rt_priority checker_cpu_affinity checker_rlimit_rttime checker_rlimit_rtime
 		bfd_priority bfd_no_swap bfd_rt_priority bfd_cpu_affinity bfd_rlimit_rttime bfd_rlimit_rtime
@@ -146,6 +153,9 @@ var Instance = build(trackAndNotifyRows, []row{
 	{"use_ipvlan", reportedValue(Lost, "ipvlan is not supported; use vmac: true, or the interface's own MAC address")},
 	{"dont_track_primary", reportedValue(Lost, "quorate always tracks the group's own interface, and moves the VIPs "+
 		"when it loses carrier")},
+	{"linkbeat_use_polling", reportedValue(Changed, pollingText)},
+	{"track_src_ip", reportedValue(Changed, "the VIPs do not move when this source address goes, as long as the "+
+		"interface has another one; add a command check for the address if you rely on that")},
 	{"notify_deleted", reportedValue(Lost, "quorate has no hook for deleted groups")},
 	{"notify_master_rx_lower_pri", reportedValue(Lost, "quorate has no hook for this event; quorate vrrp lists the "+
 		"routers that send adverts")},
@@ -154,10 +164,10 @@ var Instance = build(trackAndNotifyRows, []row{
 		"quorate does not support keepalived's HMAC trailer")},
 	{`preempt accept debug owner_ignore_adverts lower_prio_no_advert garp_lower_prio_delay
 		garp_lower_prio_repeat higher_prio_send_advert
-		skip_check_adv_addr track_src_ip unicast_fault_no_peer check_unicast_src old_unicast_checksum
+		skip_check_adv_addr unicast_fault_no_peer check_unicast_src old_unicast_checksum
 		kernel_rx_buf_size no_virtual_ipaddress
 		vmac_xmit_base
-		promote_secondaries garp_master_delay garp_master_refresh_repeat garp_extra_if vmac_garp_intvl linkbeat_use_polling`,
+		promote_secondaries garp_master_delay garp_master_refresh_repeat garp_extra_if vmac_garp_intvl`,
 		unneeded},
 })
 
