@@ -205,9 +205,9 @@ func TestEveryKeyword(t *testing.T) {
 		"track_interface":  "eth9",
 	}
 	// These keywords matter only together with other settings: a password or peers, version 3, a
-	// script, or a missing interface or node name.
+	// script, a missing interface or node name, or an earlier nopreempt (see silent.txtar).
 	contextOnly := strings.Fields(`auth_pass unicast_src_ip mcast_src_ip native_ipv6 v3_checksum_as_v2 router_id
-		default_interface script_user enable_script_security`)
+		default_interface script_user enable_script_security preempt`)
 	// The importer decides from the rest of the file how to report these, so the grammar has no text for them.
 	reportedLater := strings.Fields("vrrp_startup_delay vrrp_delay_after_boot unicast_fault_no_peer")
 	n := 0

@@ -3,7 +3,6 @@ package keepalived
 import (
 	"cmp"
 	"net/netip"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -100,7 +99,7 @@ func (n *node) readInstance(s *statement) {
 	for _, st := range all {
 		// A later state statement does not override MASTER.
 		if st.keyword() != "state" || !in.isMaster() {
-			in.byKeyword[st.keyword()] = st
+			in.byKeyword[settingOf(st)] = st
 		}
 	}
 	ifaceStmt := in.byKeyword["interface"]
@@ -110,25 +109,29 @@ func (n *node) readInstance(s *statement) {
 		in.iface = ""
 	}
 	for _, st := range all {
-		if last := in.byKeyword[st.keyword()]; !st.hasBlock && last != st {
+		if last := in.byKeyword[settingOf(st)]; !st.hasBlock && last != st {
 			n.report(st, Trap, "has no effect: keepalived uses line %d instead", last.pos.Line)
 			continue
 		}
 		in.readStatement(st)
 	}
 	in.applyDefaults()
-	in.reportOverrides()
+	in.reportMissingPeers()
 	n.instances = append(n.instances, in)
 	n.instanceByName[name] = in
 }
 
-// reportOverrides reports the keywords that matter only beside, or without, another one.
-func (in *instance) reportOverrides() {
-	preempt, noPreempt := in.stmt.find("preempt"), in.byKeyword["nopreempt"]
-	if preempt != nil && noPreempt != nil && slices.Index(in.stmt.block, preempt) > slices.Index(in.stmt.block, noPreempt) {
-		in.report(preempt, Decision, "cancels the earlier nopreempt in keepalived, so this node takes the VIP back; "+
-			"imported as preempt: false; set preempt: true to keep that")
+// settingOf returns the key of s in byKeyword. keepalived obeys the later of preempt and nopreempt, so the two
+// share a key.
+func settingOf(s *statement) string {
+	if s.keyword() == "nopreempt" {
+		return "preempt"
 	}
+	return s.keyword()
+}
+
+// reportMissingPeers reports an instance that keepalived keeps down for lack of a unicast peer.
+func (in *instance) reportMissingPeers() {
 	if len(in.Unicast) == 0 {
 		in.report(in.stmt.find("unicast_fault_no_peer"), Decision, "without a unicast peer, keepalived keeps this "+
 			"instance in the state FAULT, but quorate serves its VIPs; remove the group if they must stay down")
@@ -283,7 +286,10 @@ func (in *instance) resolvePassword() {
 }
 
 func (in *instance) resolvePreempt() {
-	noPreempt := in.byKeyword["nopreempt"]
+	var noPreempt *statement
+	if last := in.byKeyword["preempt"]; last != nil && last.keyword() == "nopreempt" {
+		noPreempt = last
+	}
 	delay := in.byKeyword["preempt_delay"]
 	in.preempt.Yes = noPreempt == nil || in.Priority == 255
 	switch {

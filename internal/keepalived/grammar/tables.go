@@ -133,8 +133,9 @@ var trackAndNotifyRows = []row{
 }
 
 var Instance = build(trackAndNotifyRows, []row{
-	{`state interface virtual_router_id priority version advert_int nopreempt preempt_delay mcast_src_ip unicast_src_ip
-		v3_checksum_as_v2 strict_mode use_vmac garp_master_repeat garp_master_refresh native_ipv6`, translatedValue},
+	{`state interface virtual_router_id priority version advert_int preempt nopreempt preempt_delay
+		mcast_src_ip unicast_src_ip v3_checksum_as_v2 strict_mode use_vmac garp_master_repeat garp_master_refresh
+		native_ipv6`, translatedValue},
 	{"unicast_peer virtual_ipaddress virtual_ipaddress_excluded virtual_routes virtual_rules", translatedList},
 	{"authentication", translatedBlock(Auth)},
 	{"mcast_dst_ip", multicast},
@@ -162,7 +163,7 @@ var Instance = build(trackAndNotifyRows, []row{
 	{"lvs_sync_daemon_interface", reportedValue(LVS, lvsText)},
 	{"auth_hmac", reportedBlock(Lost,
 		"quorate does not support keepalived's HMAC trailer")},
-	{`preempt accept debug owner_ignore_adverts lower_prio_no_advert garp_lower_prio_delay
+	{`accept debug owner_ignore_adverts lower_prio_no_advert garp_lower_prio_delay
 		garp_lower_prio_repeat higher_prio_send_advert
 		skip_check_adv_addr unicast_fault_no_peer check_unicast_src old_unicast_checksum
 		kernel_rx_buf_size no_virtual_ipaddress
