@@ -40,7 +40,7 @@ func ParseVIP(s string) (p netip.Prefix, text, hint string) {
 		return p, "must be an IP address with a prefix length" + IPv4ErrorDetail(s), "use " + suggestVIP(s)
 	}
 	a := p.Addr()
-	host := p.Bits() == p.Addr().BitLen()
+	network, broadcast := netipx.ReservedAddrs(p)
 	switch {
 	case a.Is4In6():
 		text = msgIPv4Mapped
@@ -60,10 +60,10 @@ func ParseVIP(s string) (p netip.Prefix, text, hint string) {
 	case p.Bits() == 0:
 		text = "must not have prefix length 0, which would make every address directly connected"
 		hint = "use the prefix length of the subnet"
-	case !host && p.Bits() < a.BitLen()-1 && p.Masked().Addr() == a:
+	case a == network:
 		text = "is the network address of its subnet"
 		hint = "use a host address in " + p.String()
-	case a.Is4() && p.Bits() < 31 && a == netipx.LastAddr(p):
+	case a == broadcast:
 		text = "is the broadcast address of its subnet"
 		hint = "use a host address in " + p.Masked().String()
 	}
