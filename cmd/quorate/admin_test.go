@@ -105,6 +105,8 @@ func (a *fakeAdmin) Snapshot(context.Context) (api.Snapshot, error) {
 	return api.TakeSnapshot(savedState(), "n1", time.Unix(1e9, 0))
 }
 
+func (a *fakeAdmin) Subnets(context.Context) ([]api.NodeSubnets, error) { return nil, a.err }
+
 func (a *fakeAdmin) Keys(context.Context) ([]api.NodeKeys, error) {
 	return []api.NodeKeys{
 		{Node: "n1", Keys: []string{"0a1b2c3d", "4e5f6071"}},

@@ -86,6 +86,8 @@ type Validation struct {
 	ErrorKeys []string `json:"error_keys,omitempty"`
 	// The machine-readable kind of each of Errors. An entry can be empty or missing.
 	ErrorCodes []string `json:"error_codes,omitempty"`
+	// The node's subnets, by interface name. Releases up to format version 11 omit them.
+	Subnets map[string][]netip.Prefix `json:"subnets,omitempty"`
 }
 
 // A RekeyStep is one step of a key rotation. The zero value changes nothing and only requests the

@@ -77,6 +77,7 @@ var (
 	// Each request can cause one to another node, without the limits of a throttledAgent.
 	routeGroup = route{path: "/v1/groups/{name}", minAccess: accessOperator, timeout: AdminTimeout}
 
+	routeSubnets      = route{path: "/v1/subnets", minAccess: accessOperator, timeout: AdminTimeout}
 	routeVotePriority = route{post, "/v1/vote-priority", accessOperator, AdminTimeout, 0, 0}
 
 	routeRotateKey = route{post, "/v1/keys-rotate", accessRoot, rotateKeyTimeout, 0, 0}
@@ -110,6 +111,7 @@ func (h *handler) jsonRoutes() map[route]func(*http.Request) (any, error) {
 		routeHealth:    h.handleHealth,
 		routeReady:     h.handleReady,
 		routeKeys:      h.handleKeys,
+		routeSubnets:   h.handleSubnets,
 		routeRevision:  h.handleRevision,
 		routeSnapshot:  h.handleSnapshot,
 		routeMove:      withJSONBody(h.handleMove),

@@ -24,6 +24,7 @@ func TestAccess(t *testing.T) {
 			"GET /v1/history/{name}", "GET /v1/snapshot", "POST /v1/apply", "POST /v1/doctor", "POST /v1/drain",
 			"POST /v1/move", "POST /v1/release", "POST /v1/remove", "POST /v1/restore", "POST /v1/rollback",
 			"POST /v1/try", "POST /v1/undrain", "POST /v1/rerun", "GET /v1/groups/{name}", "POST /v1/vote-priority",
+			"GET /v1/subnets",
 		},
 		accessRoot: {
 			"GET /debug/core", "GET /debug/pprof/{name}", "GET /debug/pprof/profile", "GET /debug/pprof/trace",

@@ -21,6 +21,7 @@
 //	GET  /v1/explain/GROUP fsm.Explanation
 //	GET  /v1/snapshot      Snapshot
 //	POST /v1/restore       Snapshot → Restored
+//	GET  /v1/subnets       {"nodes"}: the subnets of each node, by interface
 //	GET  /v1/keys          {"nodes"}: the key fingerprints of each node
 //	POST /v1/keys-rotate   → KeyRotated, once every node uses the new key
 //	GET  /v1/live          LiveStatus and LiveEvents as server-sent events, for the

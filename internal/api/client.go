@@ -148,6 +148,12 @@ func (c *Client) Restore(ctx context.Context, s Snapshot) (Restored, error) {
 	return doRequest[Restored](ctx, c, routeRestore, s)
 }
 
+// Subnets returns the subnets of each member that answers.
+func (c *Client) Subnets(ctx context.Context) ([]NodeSubnets, error) {
+	out, err := doRequest[subnetsResponse](ctx, c, routeSubnets, nil)
+	return out.Nodes, err
+}
+
 // Keys returns the cluster key fingerprints on each node.
 func (c *Client) Keys(ctx context.Context) ([]NodeKeys, error) {
 	out, err := doRequest[keysResponse](ctx, c, routeKeys, nil)

@@ -3,9 +3,12 @@ package smoke
 import (
 	"context"
 	"os/exec"
+	"slices"
 	"testing"
 	"time"
 
+	"github.com/quorate/quorate/internal/api"
+	"github.com/quorate/quorate/internal/util/slicesx"
 	"github.com/quorate/quorate/tests/e2e/lab"
 	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
@@ -39,6 +42,7 @@ func TestCluster(t *testing.T) {
 	}))(t)
 	// By then keepalived would have taken over if it had received no adverts.
 	keepalivedTimeout := time.After(4 * advertInterval)
+	t.Run("subnets", func(t *testing.T) { awaitSubnets(t, c) })
 	for _, name := range []string{"kill", "partition", "move"} {
 		if !t.Run(name, func(t *testing.T) { runFault(t, c, name) }) {
 			break
@@ -52,6 +56,17 @@ func TestCluster(t *testing.T) {
 	if verdict.KeepalivedActive {
 		t.Error("the external keepalived became active, want it to stay in the Backup state")
 	}
+}
+
+// awaitSubnets waits until one node reports the LAN's subnet for every node, as the Kubernetes
+// controller requires.
+func awaitSubnets(t *testing.T, c *lab.Cluster) {
+	client := api.NewClient(c.Nodes[0].Socket, "")
+	isOnLAN := func(n api.NodeSubnets) bool { return slices.Contains(n.Interfaces["eth0"], lab.VIP4.Masked()) }
+	eventually.True(t, "every node reports its subnet", lab.LongLease, func() bool {
+		nodes := must.Get(client.Subnets(t.Context()))(t)
+		return len(slicesx.Filter(nodes, isOnLAN)) == len(c.Nodes)
+	})
 }
 
 // runFault injects the named fault, and undoes it once another host replies in both address
