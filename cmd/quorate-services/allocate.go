@@ -71,7 +71,23 @@ func (pl *plan) checkPool(s *corev1.Service, a netip.Addr) string {
 // checkOtherUses returns what keeps a Service from getting the address a, apart from the pools and
 // the VIPs of other Services, or "" if nothing does.
 func (pl *plan) checkOtherUses(s *corev1.Service, a netip.Addr) string {
-	return cmp.Or(pl.reserved[a], pl.foreign[a], pl.refusals[a].reason, pl.checkExternalIPs(s, a))
+	uses := pl.otherUses(s, a)
+	return cmp.Or(uses[:]...)
+}
+
+// usesByKind holds a description for each kind of use that keeps an address from a Service, or "".
+type usesByKind [6]string
+
+func (pl *plan) otherUses(s *corev1.Service, a netip.Addr) usesByKind {
+	var byNode, byService string
+	if pl.isNodeAddr[a] {
+		byNode = pl.foreign[a]
+	} else {
+		byService = pl.foreign[a]
+	}
+	return usesByKind{
+		pl.reserved[a], byNode, byService, pl.subnetAddrs[a], pl.refusals[a].reason, pl.checkExternalIPs(s, a),
+	}
 }
 
 // checkExternalIPs returns why spec.externalIPs of another Service reserves the address a, or "".
@@ -130,7 +146,7 @@ func (pl *plan) assignFromPool(c *claim, v4 bool) {
 		}
 	}
 	if !isOptionalFamily(c.svc, v4) {
-		c.setProblem("PoolEmpty", "%s", pl.explainNoAddress(c.svc, v4))
+		c.setProblem("PoolEmpty", "%s", pl.explainNoAddress(c.svc, v4)+pl.explainSkipped(c.svc, pools, v4))
 	}
 }
 
@@ -222,6 +238,41 @@ func (pl *plan) explainNoAddress(s *corev1.Service, v4 bool) string {
 	}
 	return fmt.Sprintf("no pool has a free %s address for this Service: extend spec.addresses of an IPAddressPool "+
 		"or --pool, delete a Service, or select another pool with %s", family, service.PoolField(s))
+}
+
+// explainSkipped returns why no address of one family in the pools is free for a Service. The result
+// has a sentence for each kind of reason, and each starts with the period that ends the preceding one.
+func (pl *plan) explainSkipped(s *corev1.Service, pools []*pool.Pool, v4 bool) string {
+	var assigned int
+	var examples usesByKind
+	var counts [len(examples)]int
+	for _, p := range pools {
+		for a := range p.UsableAddrs(v4) {
+			uses := pl.otherUses(s, a)
+			kind := slices.IndexFunc(uses[:], func(use string) bool { return use != "" })
+			if kind < 0 || pl.claimsByAddr[a] != nil {
+				assigned++
+				continue
+			}
+			if counts[kind] == 0 {
+				examples[kind] = a.String() + " " + uses[kind]
+			}
+			counts[kind]++
+		}
+	}
+	var text strings.Builder
+	for kind, example := range examples {
+		if example != "" {
+			text.WriteString(". " + example)
+		}
+		if counts[kind] > 1 {
+			fmt.Fprintf(&text, " (and %d more for a similar reason)", counts[kind]-1)
+		}
+	}
+	if assigned > 0 {
+		fmt.Fprintf(&text, ". Other Services have %d of the addresses", assigned)
+	}
+	return text.String()
 }
 
 // reportIgnoredRequests reports requested addresses that are invalid, or that do not fit the IP

@@ -1,8 +1,10 @@
 package main
 
 import (
+	"bytes"
 	"maps"
 	"net/http"
+	"os"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
@@ -178,7 +180,11 @@ func TestForeignAddressesAreNotAssigned(t *testing.T) {
 	foreign.Status.LoadBalancer.Ingress[0].IP = "10.0.0.210"
 	f.node("n1").Status.Addresses = []corev1.NodeAddress{{Address: "10.0.0.210"}}
 	f.expect(web, "[10.0.0.210] n1 True Answered")
-	f.expectEvent("Node/n1 Warning NodeAddressIsVIP")
+	f.expectEvent("Node/n1 Warning NodeAddressIsVIP: The kubelet reports VIP 10.0.0.210 of Service default/web as the address " +
+		"of this node. Set the node's address as your distribution requires: " + nodeAddressesURL)
+	if page := must.Get(os.ReadFile("../../docs/kubernetes/install.md"))(t); !bytes.Contains(page, []byte("# Node addresses\n")) {
+		t.Errorf("install.md lacks the section that %s refers to, want it there", nodeAddressesURL)
+	}
 }
 
 func TestKubeVIPAnnotation(t *testing.T) {

@@ -58,6 +58,7 @@ type fakeDaemon struct {
 
 	noLink     []string                 // nodes whose interface has no carrier
 	interfaces map[string]string        // the interface of each node, if it is not eth0
+	subnets    map[string]string        // the subnet on eth0 of each node that has an address there
 	editStatus func(*nodestatus.Status) // changes each status, unless it is nil
 
 	votePriorities map[string]fsm.VotePriority
@@ -162,6 +163,20 @@ func (d *fakeDaemon) Apply(ctx context.Context, req api.ApplyRequest) (api.Appli
 	}
 	d.revision++
 	return api.Applied{Revision: d.revision}, nil
+}
+
+func (d *fakeDaemon) Subnets(ctx context.Context) (out []api.NodeSubnets, err error) {
+	st, err := d.Status(ctx)
+	for _, m := range st.Members {
+		reply := api.NodeSubnets{Node: m.Name}
+		if subnet := d.subnets[m.Name]; subnet != "" {
+			reply.Interfaces = map[string][]netip.Prefix{"eth0": {netip.MustParsePrefix(subnet)}}
+		}
+		if m.Alive {
+			out = append(out, reply)
+		}
+	}
+	return out, err
 }
 
 func (d *fakeDaemon) Explain(context.Context, string) (e fsm.Explanation, err error) {

@@ -122,10 +122,17 @@ func (c coverage) arpInterfaces() (all []string, overrides arpOverrides) {
 	return all, overrides
 }
 
-// capableNodes returns the members that c allows to hold the VIP a on an interface, and that have not
-// refused that.
+// capableNodes returns the members that c allows to hold the VIP a on an interface, and that can do so.
 func (pl *plan) capableNodes(a netip.Addr, c coverage, iface string) []string {
-	return slicesx.Filter(pl.members, func(n string) bool { return c.allows(n, iface) && !pl.hasRefused(n, a, iface) })
+	allowed := slicesx.Filter(pl.members, func(n string) bool { return c.allows(n, iface) })
+	return pl.withUsableInterface(allowed, a, iface)
+}
+
+// withUsableInterface returns those of the members that have not refused the VIP a on an interface, and
+// on which that interface is not known to lead to another LAN.
+func (pl *plan) withUsableInterface(members []string, a netip.Addr, iface string) []string {
+	onLAN := slicesx.Difference(members, pl.subnets.onOtherLANs(members, iface, a))
+	return slicesx.Filter(onLAN, func(n string) bool { return !pl.hasRefused(n, a, iface) })
 }
 
 func (pl *plan) hasRefused(node string, a netip.Addr, iface string) bool {
@@ -170,7 +177,7 @@ func (pl *plan) chooseInterface(g *group, c coverage) (capable []string) {
 	}
 	g.vipInterfaces = previous
 	g.arpOverrides = pl.interfaces.Overrides[previous.OverridesKey]
-	return slicesx.Filter(selected, func(n string) bool { return !pl.hasRefused(n, g.addr, previous.Interface) })
+	return pl.withUsableInterface(selected, g.addr, previous.Interface)
 }
 
 const reasonInterfaceUnavailable = "InterfaceUnavailable"

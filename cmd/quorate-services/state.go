@@ -30,6 +30,7 @@ const (
 type savedState struct {
 	pool.Config
 	Sharers map[types.UID]sharer `json:"sharers,omitempty"`
+	Subnets subnetTable          `json:"subnets,omitempty"`
 	// Every instance reads the interfaces, to write its host's ARP rules.
 	interfaceTable
 	// The VIPs for which members are passed over for an avoided one; see neededNodes.

@@ -24,6 +24,7 @@ func TestAllocation(t *testing.T) {
 	k.subtest("takeover of a pool outside the subnets", k.testTakeoverOutsideSubnets)
 	k.subtest("a node has the requested address", k.testAddressOnNode)
 	k.subtest("preferred node", k.testPreferredNode)
+	k.subtest("a subnet that only one node has", k.testSubnetOfOneNode)
 	k.subtest("every node is labeled as excluded", k.testAllNodesExcluded)
 }
 
@@ -91,6 +92,18 @@ func (k *kubeCluster) testPreferredNode(*testing.T) {
 			return n != nil && (n.Name == "n3") != cordoned
 		})
 	}
+}
+
+// testSubnetOfOneNode relies on the advertisement that testTakeoverOutsideSubnets has limited to eth0.
+func (k *kubeCluster) testSubnetOfOneNode(t *testing.T) {
+	must.Do(t, k.Nodes[1].Host.Do(func() error {
+		return exec.Command("ip", "address", "add", "10.77.0.2/24", "dev", "eth0").Run()
+	}))
+	k.createMetalLBObject("IPAddressPool", "rack", object{"addresses": []string{"10.77.0.254/31"}, "autoAssign": false})
+	k.createService("in-rack", annotated("metallb.io/address-pool", "rack"))
+	k.awaitConditionWith("in-rack", "status:True", "n2 answers requests for VIP 10.77.0.254")
+	k.createService("one-too-many", annotated("metallb.io/address-pool", "rack"))
+	k.awaitConditionWith("one-too-many", "status:False", "10.77.0.255 is the broadcast address")
 }
 
 func (k *kubeCluster) testAllNodesExcluded(*testing.T) {

@@ -8,6 +8,7 @@ package pool
 import (
 	"cmp"
 	"fmt"
+	"iter"
 	"math"
 	"math/big"
 	"net/netip"
@@ -126,14 +127,26 @@ func (p *Pool) Spans(a netip.Addr) bool {
 // FirstFree returns the first usable address of the given IP family for which available returns
 // true, or the zero Addr if there is none.
 func (p *Pool) FirstFree(v4 bool, available func(netip.Addr) bool) netip.Addr {
-	for _, s := range p.ranges {
-		for a := s.first; s.first.Is4() == v4 && a.IsValid() && !s.last.Less(a); a = a.Next() {
-			if p.IsUsable(a) && available(a) {
-				return a
-			}
+	for a := range p.UsableAddrs(v4) {
+		if available(a) {
+			return a
 		}
 	}
 	return netip.Addr{}
+}
+
+// UsableAddrs yields the usable addresses of the given IP family, in the order in which they are
+// assigned. An IPv6 pool can be too large to visit them all.
+func (p *Pool) UsableAddrs(v4 bool) iter.Seq[netip.Addr] {
+	return func(yield func(netip.Addr) bool) {
+		for _, s := range p.ranges {
+			for a := s.first; s.first.Is4() == v4 && a.IsValid() && !s.last.Less(a); a = a.Next() {
+				if p.IsUsable(a) && !yield(a) {
+					return
+				}
+			}
+		}
+	}
 }
 
 // ForService returns the pools that a Service may use, in order of priority. If the Service names a

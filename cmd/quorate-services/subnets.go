@@ -1,0 +1,127 @@
+package main
+
+// This file keeps track of the nodes' subnets, which Kubernetes does not know. They show which
+// addresses no host can use, and on which LAN an interface is.
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/util/humanize"
+	"github.com/quorate/quorate/internal/util/netipx"
+	"github.com/quorate/quorate/internal/util/slicesx"
+)
+
+// The subnets are read again when they are older than maxSubnetsAge, or older than minSubnetsAge if a
+// decision depends on them.
+const (
+	minSubnetsAge = time.Second
+	maxSubnetsAge = time.Minute
+)
+
+// A subnetTable holds the subnets that each member last reported, by member name and interface name.
+// An unreachable member keeps its entry. Otherwise the VIPs of a LAN whose nodes are all down would
+// move to the nodes of another LAN.
+type subnetTable map[string]map[string][]netip.Prefix
+
+// refreshSubnets reads the members' subnets if that is due, and reports whether they have changed.
+// groups is the result of pl.desiredGroups.
+func (c *controller) refreshSubnets(ctx context.Context, st nodestatus.Status, pl *plan, groups []group) bool {
+	maxAge := maxSubnetsAge
+	if slices.ContainsFunc(groups, pl.isNewPlacement) || c.hasNewMember(pl) {
+		maxAge = minSubnetsAge
+	}
+	if c.now().Sub(c.subnetsRefreshed) < maxAge && !c.subnetsRefreshed.IsZero() {
+		return false
+	}
+	c.subnetsRefreshed = c.now()
+	replies, err := c.daemon.Subnets(ctx)
+	c.logLimited("read the subnets of the nodes", err)
+	next := subnetTable{}
+	for _, m := range st.Members {
+		if last, known := c.state.Subnets[m.Name]; known {
+			next[m.Name] = last
+		}
+	}
+	for _, r := range replies {
+		next[r.Node] = r.Interfaces
+	}
+	changed := !next.equal(c.state.Subnets)
+	c.state.Subnets = next
+	return changed
+}
+
+// isNewPlacement reports whether g is a new VIP, or one that moves to another interface.
+func (pl *plan) isNewPlacement(g group) bool {
+	previous, configured := pl.interfaces.Interfaces[g.addr]
+	return !configured || previous.Interface != g.Interface
+}
+
+// hasNewMember reports whether a reachable member has yet to report its subnets.
+func (c *controller) hasNewMember(pl *plan) bool {
+	return slices.ContainsFunc(pl.members, func(m string) bool {
+		_, known := c.state.Subnets[m]
+		return !known && !pl.unreachable[m]
+	})
+}
+
+func (t subnetTable) equal(other subnetTable) bool {
+	return maps.EqualFunc(t, other, func(a, b map[string][]netip.Prefix) bool {
+		return maps.EqualFunc(a, b, slices.Equal)
+	})
+}
+
+// reservedAddrs returns the network and broadcast addresses of the subnets, each with a description.
+func (t subnetTable) reservedAddrs() map[netip.Addr]string {
+	var all []netip.Prefix
+	for _, interfaces := range t {
+		for _, subnets := range interfaces {
+			all = append(all, subnets...)
+		}
+	}
+	// Nested subnets can have an address in common, and its description must not change between passes.
+	slices.SortFunc(all, netip.Prefix.Compare)
+	out := map[netip.Addr]string{}
+	for _, subnet := range slices.Compact(all) {
+		network, broadcast := netipx.ReservedAddrs(subnet)
+		out[network] = "is the network address of the subnet " + subnet.String()
+		out[broadcast] = "is the broadcast address of the subnet " + subnet.String()
+	}
+	delete(out, netip.Addr{})
+	return out
+}
+
+// contains reports whether a member has the subnet of the address a on an interface.
+func (t subnetTable) contains(member, iface string, a netip.Addr) bool {
+	return slices.ContainsFunc(t[member][iface], func(p netip.Prefix) bool { return p.Contains(a) })
+}
+
+// ofFamily returns the subnets of a member's interface that have the IP family of a.
+func (t subnetTable) ofFamily(member, iface string, a netip.Addr) []netip.Prefix {
+	return slicesx.Filter(t[member][iface], func(p netip.Prefix) bool { return p.Addr().Is4() == a.Is4() })
+}
+
+// onOtherLANs returns those of the members whose interface iface is not on the LAN of the VIP a.
+//
+// The same name can lead to a different LAN in each rack. If some of the members have the VIP's subnet
+// on the interface, then a member that has only other subnets there is on another LAN. Nothing is
+// known about an interface without an address, or about a VIP outside all subnets.
+func (t subnetTable) onOtherLANs(members []string, iface string, a netip.Addr) []string {
+	if !slices.ContainsFunc(members, func(m string) bool { return t.contains(m, iface, a) }) {
+		return nil
+	}
+	return slicesx.Filter(members, func(m string) bool {
+		return len(t.ofFamily(m, iface, a)) > 0 && !t.contains(m, iface, a)
+	})
+}
+
+// explainOtherLAN returns why a member that onOtherLANs returned cannot hold the VIP a.
+func (t subnetTable) explainOtherLAN(member, iface string, a netip.Addr) string {
+	return fmt.Sprintf("interface %s is in another subnet (%s) than the address", iface,
+		humanize.JoinTruncated(humanize.Strings(t.ofFamily(member, iface, a))))
+}
