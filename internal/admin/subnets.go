@@ -9,7 +9,9 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/mapsx"
+	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 const (
@@ -29,29 +31,15 @@ func (c Commands) Subnets(ctx context.Context) ([]api.NodeSubnets, error) {
 	if err != nil {
 		return nil, err
 	}
-	type reply struct {
-		api.NodeSubnets
-		instance string
-		err      error
-	}
-	var replies []*reply
-	for _, m := range st.Members {
-		if m.Alive && m.Role != fsm.Witness.String() {
-			replies = append(replies, &reply{NodeSubnets: api.NodeSubnets{Node: m.Name}, instance: m.Instance})
-		}
-	}
+	members := slicesx.Filter(st.Members, func(m nodestatus.MemberStatus) bool { return m.Role != fsm.Witness.String() })
 	ctx, cancel := context.WithTimeout(ctx, subnetsTimeout)
 	defer cancel()
 	// A node reports its subnets when it validates a configuration, which must have a MaxHold.
-	empty := fsm.Document{MaxHold: time.Second}
-	forEachParallel(replies, func(r *reply) {
-		v, err := c.validateOnNode(ctx, r.instance, empty)
-		r.Interfaces, r.err = v.Subnets, err
-	})
+	replies, _ := c.validateOnReachable(ctx, members, fsm.Document{MaxHold: time.Second})
 	out := []api.NodeSubnets{}
 	for _, r := range replies {
 		if r.err == nil {
-			out = append(out, r.NodeSubnets)
+			out = append(out, api.NodeSubnets{Node: r.Name, Interfaces: r.Subnets})
 		}
 	}
 	return out, nil
@@ -60,12 +48,7 @@ func (c Commands) Subnets(ctx context.Context) ([]api.NodeSubnets, error) {
 // hostSubnets returns the sorted subnets of each interface, under each of its names. The VIPs of doc
 // do not count, because a subnet that comes with a VIP also leaves with it.
 func hostSubnets(links []config.Link, doc fsm.Document) (out map[string][]netip.Prefix) {
-	isVIP := map[netip.Addr]bool{}
-	for _, g := range doc.Groups {
-		for _, p := range g.Addresses {
-			isVIP[p.Addr()] = true
-		}
-	}
+	isVIP := slicesx.Set(doc.Addrs())
 	count := 0
 	for _, l := range links {
 		var subnets []netip.Prefix
