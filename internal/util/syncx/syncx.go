@@ -78,3 +78,24 @@ func Ticks(ctx context.Context, interval time.Duration) func(yield func() bool) 
 		}
 	}
 }
+
+// Await returns the results of a call that takes no context. If ctx is done first, Await returns the
+// cause of that, and the call continues in the background.
+func Await[T any](ctx context.Context, call func() (T, error)) (T, error) {
+	type result struct {
+		value T
+		err   error
+	}
+	done := make(chan result, 1)
+	go func() {
+		value, err := call()
+		done <- result{value, err}
+	}()
+	select {
+	case r := <-done:
+		return r.value, r.err
+	case <-ctx.Done():
+		var zero T
+		return zero, context.Cause(ctx)
+	}
+}

@@ -2,6 +2,7 @@ package syncx
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -59,6 +60,23 @@ func TestAlignedDelay(t *testing.T) {
 						time.Now(), took, interval, AlignedDelay(interval), interval-took)
 				}
 			}
+		}
+	})
+}
+
+func TestAwait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		call := func() (int, error) {
+			time.Sleep(time.Minute)
+			return 7, nil
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if got, err := Await(ctx, call); got != 0 || !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("Await() of a call that outlasts its context = %d, %v; want 0 and the context's error", got, err)
+		}
+		if got, err := Await(t.Context(), call); got != 7 || err != nil {
+			t.Errorf("Await() = %d, %v; want 7, nil", got, err)
 		}
 	})
 }
