@@ -1,36 +1,13 @@
 package raftnode
 
 import (
-	"bufio"
 	"context"
-	"errors"
-	"fmt"
-	"io"
 	"net"
 	"net/netip"
-	"sync"
-	"sync/atomic"
-	"time"
 
-	"github.com/hashicorp/go-msgpack/v2/codec"
-	"github.com/hashicorp/raft"
-
+	"github.com/quorate/quorate/election/raftnode/internal/backlogclient"
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/backlog"
-	"github.com/quorate/quorate/internal/util/pace"
-	"github.com/quorate/quorate/internal/util/syncx"
 )
-
-// A shared witness never leads, so it cannot replicate the entries that a host lacks, and must refuse that
-// host its vote. The witness therefore stores a backlog: sealed copies of those entries. The leader supplies
-// them (backlog_send.go), and a host without a leader fetches and adopts them (backlog_fetch.go).
-// docs/maintainers/backlog.md describes the protocol.
-
-// backlogTimeout limits one request to the witness, which may carry backlog.MaxSnapshotSize bytes.
-const backlogTimeout = 30 * time.Second
-
-// backlogBackoff is the pause after a transfer that was of no use, since each may have megabytes.
-var backlogBackoff = pace.Backoff{First: time.Second, Max: time.Minute}
 
 // A BacklogConfig lets a node store log entries on a shared witness, and fetch them from there.
 type BacklogConfig struct {
@@ -59,98 +36,35 @@ const (
 	BacklogIncomplete
 )
 
-// A backlogClient is this node's side of the backlog protocol.
-type backlogClient struct {
-	voteRefused     syncx.Signal // wakes catchUp
-	campaignRefused atomic.Bool  // the witness has refused the vote for a Campaign since the last fetch
-	snapshotWanted  syncx.Signal // wakes sendSnapshots
-
-	mu    sync.Mutex
-	state BacklogState
-}
-
 // BacklogState returns what this node knows about the backlog on the shared witness.
 func (n *Node) BacklogState() BacklogState {
-	n.backlog.mu.Lock()
-	defer n.backlog.mu.Unlock()
-	return n.backlog.state
+	if n.backlog == nil {
+		return BacklogUnknown
+	}
+	return backlogStates[n.backlog.State()]
 }
 
-func (n *Node) setBacklogState(state BacklogState) {
-	n.backlog.mu.Lock()
-	defer n.backlog.mu.Unlock()
-	if state != n.backlog.state {
-		n.backlog.state = state
-		n.cfg.Backlog.OnChange(state)
-	}
+var backlogStates = map[backlogclient.State]BacklogState{
+	backlogclient.Unknown:    BacklogUnknown,
+	backlogclient.Complete:   BacklogComplete,
+	backlogclient.Incomplete: BacklogIncomplete,
 }
 
-func backlogStateOf(s backlog.Status) BacklogState {
-	if s.Complete {
-		return BacklogComplete
-	}
-	return BacklogIncomplete
-}
-
-// storesBacklog reports whether a server is the witness on which this node keeps a backlog.
-func (n *Node) storesBacklog(id raft.ServerID) bool {
-	return n.cfg.Backlog != nil && n.isSharedWitness(id)
-}
-
-// backlogWitness returns the instance and the address of that witness, or false if it is not in the newest
-// configuration.
-func (n *Node) backlogWitness() (_ fsm.InstanceID, _ netip.AddrPort, ok bool) {
-	id := n.cfg.Dir.cachedWitnessPosition().Instance
-	text, _ := n.serverAddress(serverID(id))
-	addr, err := netip.ParseAddrPort(string(text))
-	return id, addr, err == nil
-}
-
-var errNoReply = errors.New("the witness does not reply")
-
-// callWitness sends one request of package backlog on a new connection, and returns the reply, which must
-// begin within replyTimeout. The reply is zero if the witness keeps no backlog.
-func (n *Node) callWitness(ctx context.Context, kind byte, request any, replyTimeout time.Duration) (backlog.Reply, error) {
-	conn, err := n.dialWitness(ctx)
-	if err != nil {
-		return backlog.Reply{}, fmt.Errorf("%w: %w", errNoReply, err)
-	}
-	defer conn.Close()
-	ctx, cancel := context.WithTimeout(ctx, backlogTimeout)
-	defer cancel()
-	defer context.AfterFunc(ctx, func() { conn.Close() })()
-
-	out := bufio.NewWriter(conn)
-	_ = out.WriteByte(kind) // Flush returns the error
-	if err = codec.NewEncoder(out, new(codec.MsgpackHandle)).Encode(request); err == nil {
-		err = out.Flush()
-	}
-	if err != nil {
-		return backlog.Reply{}, fmt.Errorf("%w: %w", errNoReply, err)
-	}
-	in := bufio.NewReader(conn)
-	silence := time.AfterFunc(replyTimeout, cancel)
-	_, err = in.Peek(1)
-	silence.Stop()
-	if errors.Is(err, io.EOF) { // a witness of an earlier release
-		return backlog.Reply{}, nil
-	}
-	if err != nil {
-		return backlog.Reply{}, fmt.Errorf("%w: %w", errNoReply, err)
-	}
-	reply, err := backlog.ReadReply(in)
-	if err != nil {
-		return backlog.Reply{}, fmt.Errorf("read the reply of the witness: %w", err)
-	}
-	return reply, nil
-}
-
-func (n *Node) dialWitness(ctx context.Context) (net.Conn, error) {
-	id, addr, ok := n.backlogWitness()
-	if !ok {
-		return nil, fmt.Errorf("the witness %s is not a member of the cluster", id.Short())
-	}
-	ctx, cancel := context.WithTimeout(ctx, TimeoutForLease(n.cfg.Lease))
-	defer cancel()
-	return n.cfg.Backlog.Dial(ctx, addr, id)
+// newBacklogClient connects a backlog client to the other parts of the node.
+func (n *Node) newBacklogClient(cfg BacklogConfig) *backlogclient.Client {
+	return backlogclient.New(backlogclient.Config{
+		Stores:            n.stores,
+		Loop:              n.loop,
+		Log:               n.cfg.Log,
+		Witness:           n.witnesses.shared,
+		Dial:              cfg.Dial,
+		DialTimeout:       TimeoutForLease(n.cfg.Lease),
+		Header:            n.local.header,
+		Cluster:           n.Cluster,
+		Keys:              cfg.Keys,
+		AppliedIndex:      n.AppliedIndex,
+		OtherElectionRuns: n.campaigns.otherElectionRuns,
+		Campaign:          n.campaigns.campaignIfVoter,
+		OnChange:          func(s backlogclient.State) { cfg.OnChange(backlogStates[s]) },
+	})
 }

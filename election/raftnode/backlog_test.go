@@ -15,6 +15,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/backlog"
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/raftlogtest"
 	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
@@ -23,17 +24,23 @@ import (
 func TestReplayedBacklog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newWitnessedPair(t)
-		fork := must.Get(p.hosts[0].stores.lastPosition())(t)
-		lost := backlog.Entry{Position: position{Term: fork.Term, Index: fork.Index + 1}, PrevTerm: fork.Term}
-		lost.Sealed = must.Get(p.hosts[0].sealer())(t).sealEntry(lost, &raft.Log{Type: raft.LogNoop})
+		fork := must.Get(p.hosts[0].stores.LastPosition())(t)
+		request := &raft.AppendEntriesRequest{
+			PrevLogEntry: fork.Index, PrevLogTerm: fork.Term, Entries: []*raft.Log{raftlogtest.Noop(fork.Term, fork.Index+1)},
+		}
+		lost, _ := backlog.EnvelopeOf(p.hosts[0].backlog.WithEnvelope(request, 0))
+		if len(lost.Entries) != 1 || len(lost.Entries[0].Sealed) == 0 {
+			t.Fatalf("the envelope has the entries %+v, want one that is sealed", lost.Entries)
+		}
 		must.Do(t, p.forkFirstHost(1).stop())
 
-		p.witness.setCut(p.hosts[1], true)
+		p.witness.locked(func() { p.witness.tamper = func(r *backlog.Reply) { r.Entries = lost.Entries } })
+		p.unreachable = p.hosts[1].local.addr // so the host gets no vote, but can still fetch
 		h := p.start(1)
-		want := must.Get(h.stores.lastPosition())(t)
-		adopted, err := h.adoptBacklog(t.Context(), h.raft.Load(), backlog.Reply{Entries: []backlog.Entry{lost}})
-		if got := must.Get(h.stores.lastPosition())(t); adopted || err == nil || got != want {
-			t.Errorf("adoptBacklog() = %t, %v, and the log ends at %+v; want an error and %+v", adopted, err, got, want)
+		want := must.Get(h.stores.LastPosition())(t)
+		time.Sleep(time.Minute)
+		if got := must.Get(h.stores.LastPosition())(t); got != want || h.BacklogState() != BacklogIncomplete {
+			t.Errorf("the log ends at %+v with backlog state %d, want %+v and BacklogIncomplete", got, h.BacklogState(), want)
 		}
 	})
 }
@@ -73,7 +80,7 @@ func TestTamperedBacklog(t *testing.T) {
 						got.LastIndex, got.Term, h.BacklogState(), want.LastIndex, want.Term)
 				}
 				p.witness.locked(func() { p.witness.tamper = nil })
-				time.Sleep(backlogBackoff.Max)
+				time.Sleep(time.Minute) // the longest pause between two fetches
 				p.awaitCommit(h)
 			})
 		})
@@ -173,17 +180,6 @@ func TestBacklogIsEmptyWhileHostsKeepUp(t *testing.T) {
 	})
 }
 
-func TestLateReplyDoesNotRaiseMatch(t *testing.T) {
-	var p peerState
-	p.claimOverlap(5)
-	p.advanceMatch(5, 10)
-	p.claimOverlap(4)
-	p.advanceMatch(4, 20)
-	if now, next := p.matchIn(5), p.matchIn(6); now != 10 || next != 0 {
-		t.Errorf("matchIn(5) = %d and matchIn(6) = %d after a reply from term 4, want 10 and 0", now, next)
-	}
-}
-
 var backlogSeeds = flag.Int("backlog.seeds", 0, "number of runs of TestAnyTwoVotes; 0 for the default of the tier")
 
 // TestAnyTwoVotes checks under random faults that either host can commit with the witness alone, and that no
@@ -255,7 +251,7 @@ func (r *randomPair) ensureStarted(i int) {
 		return
 	}
 	r.up[i] = true
-	raft := r.start(i).raft.Load()
+	raft := r.start(i).local.raft.Load()
 	c := raft.ReloadableConfig()
 	c.TrailingLogs = 20
 	must.Do(r.t, raft.ReloadConfig(c))
@@ -270,21 +266,21 @@ func (r *randomPair) injectFault() {
 	case 1, 2:
 		r.ensureStarted(i)
 	case 3:
-		r.trans[h.addr].Disconnect(other.addr)
-		r.trans[other.addr].Disconnect(h.addr)
+		r.trans[h.local.addr].Disconnect(other.local.addr)
+		r.trans[other.local.addr].Disconnect(h.local.addr)
 	case 4:
-		r.witness.locked(func() { r.witness.cut[string(h.id)] = !r.witness.cut[string(h.id)] })
+		r.witness.locked(func() { r.witness.cut[string(h.local.id)] = !r.witness.cut[string(h.local.id)] })
 	case 5:
 		r.witness.restart()
 	case 6, 7:
 		_ = h.Campaign(r.t.Context()) // the host may be down
 	case 8:
 		if r.up[i] {
-			_ = h.raft.Load().Snapshot().Error() // there may be nothing new
+			_ = h.local.raft.Load().Snapshot().Error() // there may be nothing new
 		}
 	case 9:
 		if r.up[i] {
-			h.raft.Load().Apply(must.Get(largeCommand(backlog.CompactSize).Encode())(r.t), time.Millisecond)
+			h.local.raft.Load().Apply(must.Get(largeCommand(backlog.CompactSize).Encode())(r.t), time.Millisecond)
 		}
 	}
 }

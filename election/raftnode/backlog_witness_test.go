@@ -2,6 +2,7 @@ package raftnode
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/backlog"
+	"github.com/quorate/quorate/internal/raftentry"
 	"github.com/quorate/quorate/internal/witness/raftvoter"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
@@ -26,7 +28,7 @@ type testWitness struct {
 	follower  *raftvoter.Follower
 	record    raftvoter.Record
 	history   []backlog.Backlog // every backlog that it has stored; the last is current
-	snapshots map[position][]byte
+	snapshots map[raftentry.Position][]byte
 	cut       map[string]bool // the IDs of the hosts that cannot reach it
 	// tamper, if not nil, changes each reply to a fetch. It runs with mu held.
 	tamper func(*backlog.Reply)
@@ -139,10 +141,12 @@ type witnessedPair struct {
 	keys    [][]byte // for the hosts that start next
 }
 
+func testKey(n byte) []byte { return bytes.Repeat([]byte{n}, 32) }
+
 func newWitnessedPair(t *testing.T) *witnessedPair {
 	p := &witnessedPair{
 		lan:     newLAN(t, 3),
-		witness: &testWitness{history: []backlog.Backlog{{}}, snapshots: map[position][]byte{}, cut: map[string]bool{}},
+		witness: &testWitness{history: []backlog.Backlog{{}}, snapshots: map[raftentry.Position][]byte{}, cut: map[string]bool{}},
 		keys:    [][]byte{testKey(1)},
 	}
 	p.lease = 250 * time.Millisecond
@@ -157,14 +161,14 @@ func newWitnessedPair(t *testing.T) *witnessedPair {
 		time.Sleep(time.Minute) // until requests to the stopped hosts have timed out
 		cancel()
 	})
-	p.adjust = func(_ *host, n *Node) {
+	p.configure = func(cfg *Config) {
 		keys := p.keys
-		n.cfg.Backlog = &BacklogConfig{
+		cfg.Backlog = &BacklogConfig{
 			Keys:     func() [][]byte { return keys },
 			Dial:     p.witness.dial,
 			OnChange: func(BacklogState) {},
 		}
-		n.cfg.Dir.witnessCache.Store(WitnessPosition{Instance: nodes[2].ID})
+		cfg.Dir.witnessCache.Store(WitnessPosition{Instance: nodes[2].ID})
 	}
 	first := p.start(0)
 	p.start(1)

@@ -112,7 +112,7 @@ func (c *formationCluster) dropPromiseRequestsTo(a netip.AddrPort, lost bool) {
 func (c *formationCluster) addNode(i int, d *DataDir, peers ...netip.AddrPort) {
 	h := c.hosts[i]
 	h.self.ID = d.Instance()
-	c.adjust = func(h *host, n *Node) { n.cfg.Dir = d }
+	c.configure = func(cfg *Config) { cfg.Dir = d }
 	c.start(i)
 	bs := NewBootstrapper(BootstrapperConfig{
 		Node:     h.Node,

@@ -2,13 +2,17 @@ package raftnode
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"log/slog"
 	"math"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/internal/diskhealth"
 	"github.com/quorate/quorate/internal/protocol"
 )
 
@@ -21,31 +25,75 @@ import (
 //
 // None of this affects safety, because Raft tolerates lost requests and any timeouts.
 
+// campaigns starts this node's elections, and keeps them from overlapping with those of other nodes.
+type campaigns struct {
+	local    *localServer
+	loop     *mainLoop
+	terms    *termAdopter
+	leaders  *leaderWatch
+	contacts *contacts
+	lease    time.Duration
+	log      *slog.Logger
+
+	voters      func() election.VoterLog
+	slowestSync func() time.Duration
+	diskHealth  func() diskhealth.Health
+	isWitness   func(raft.ServerID) bool
+
+	lastVote      atomic.Pointer[candidacy] // nil until this process has voted
+	lastAnnounced atomic.Pointer[candidacy] // nil until another voter has announced an election
+	termToReplace atomic.Uint64             // the argument of the last call of replaceLeader
+}
+
+// anyTerm makes replaceLeader depose the leader of any term.
+const anyTerm = math.MaxUint64
+
 // Campaign makes this node start an election, by sending TimeoutNow to itself over its own transport
 // (design.md 3.4). This deposes any other leader. Campaign has no effect while another election
 // can still finish. It returns without waiting for the election, and fails with
 // ErrNotVoter if the node is not a voter or has no log.
-func (n *Node) Campaign(ctx context.Context) error {
-	return n.ReplaceLeader(ctx, math.MaxUint64)
-}
+func (n *Node) Campaign(ctx context.Context) error { return n.ReplaceLeader(ctx, anyTerm) }
 
 // ReplaceLeader is like Campaign, but has no effect if this node follows a leader of a later term
 // than the given one. A request that was delayed thus does not depose the leader that it asks for.
 func (n *Node) ReplaceLeader(ctx context.Context, term uint64) error {
-	r := n.raft.Load()
+	return n.campaigns.replaceLeader(ctx, term)
+}
+
+// campaignIfVoter is like Node.Campaign, but does nothing if this node has no vote.
+func (c *campaigns) campaignIfVoter(ctx context.Context) error {
+	if err := c.replaceLeader(ctx, anyTerm); !errors.Is(err, ErrNotVoter) {
+		return err
+	}
+	return nil
+}
+
+// resume starts an election immediately on a node that was the leader before it restarted.
+// Otherwise the cluster would have no leader until another node times out, which takes up to a
+// second, and until then no node could tell which log entries are committed.
+func (c *campaigns) resume(ctx context.Context) {
+	if err := c.replaceLeader(ctx, anyTerm); err != nil && ctx.Err() == nil {
+		c.log.Warn("failed to start an election to resume leadership", "error", err)
+	}
+}
+
+func (c *campaigns) replaceLeader(ctx context.Context, term uint64) error {
+	r := c.local.raft.Load()
 	if r == nil {
 		return ErrStopped
 	}
-	if r.LastIndex() == 0 || !n.VoterLog().Last.Has(n.cfg.Self.ID) {
+	if r.LastIndex() == 0 || !c.voters().Last.Has(c.local.instance) {
 		return fmt.Errorf("campaign: %w", ErrNotVoter)
 	}
 	if r.State() == raft.Leader {
 		return nil
 	}
-	n.termToReplace.Store(term) // TimeoutNow has no field for the term
+	c.termToReplace.Store(term) // TimeoutNow has no field for the term
 	err := runWithContext(ctx, func() error {
-		request := raft.TimeoutNowRequest{RPCHeader: n.rpcHeader(n.id, n.addr)}
-		return n.trans.TimeoutNow(n.id, n.addr, &request, new(raft.TimeoutNowResponse))
+		request := raft.TimeoutNowRequest{RPCHeader: c.local.header()}
+		return retryStaleConns(func() error {
+			return c.local.trans.TimeoutNow(c.local.id, c.local.addr, &request, new(raft.TimeoutNowResponse))
+		})
 	})
 	if err != nil {
 		return fmt.Errorf("campaign: %w", err)
@@ -55,58 +103,57 @@ func (n *Node) ReplaceLeader(ctx context.Context, term uint64) error {
 
 // forceElection handles a TimeoutNow request. It runs in serialTransport.forward, so that no other
 // node's request can come between its checks and the election.
-func (n *Node) forceElection(ctx context.Context, r *raft.Raft, rpc raft.RPC) {
+func (c *campaigns) forceElection(ctx context.Context, r *raft.Raft, rpc raft.RPC) {
 	// Reply first, because a slow disk can block the main loop for longer than the sender waits.
 	rpc.Respond(&raft.TimeoutNowResponse{}, nil)
-	n.requests.awaitMainLoop(ctx)
-	leader := n.currentLeader(r)
-	isReplaced := !leader.ID.IsZero() && leader.Term > n.termToReplace.Load()
-	if leader.Self || isReplaced || n.runningElection() != nil {
+	c.loop.AwaitIdle(ctx)
+	leader := c.leaders.current(r)
+	isReplaced := !leader.ID.IsZero() && leader.Term > c.termToReplace.Load()
+	if leader.Self || isReplaced || c.runningElection() != nil {
 		return
 	}
 	// A candidate ignores TimeoutNow until its election timeout, even if it has already lost.
 	if r.State() == raft.Candidate {
-		n.raiseTerm(ctx, r, r.CurrentTerm()+1)
+		c.terms.raise(ctx, r, r.CurrentTerm()+1)
 	}
-	// An idle shared witness renews too rarely to count in slowestSync, but is being polled by now.
-	n.updateElectionTimeout()
-	n.requests.deliver(ctx, raft.RPC{Command: rpc.Command, RespChan: make(chan raft.RPCResponse, 1)})
+	// The timeout may not allow for the disk of a shared witness yet, because an idle witness renews too
+	// rarely to count as alive. It is being polled now that the leader is silent.
+	c.updateElectionTimeout()
+	c.loop.send(ctx, rpc.Command)
 }
 
-// refusesPreVote reports whether this node must refuse a pre-vote, because the request only announces
-// an election, or because one is running. A pre-vote of that election's candidate is not refused,
-// because it shows that the candidate has given up.
-func (n *Node) refusesPreVote(ctx context.Context, request *raft.RequestPreVoteRequest) bool {
+// refusesPreVote reports whether this node must refuse a pre-vote without asking Raft.
+//
+// An announcement only looks like a pre-vote, and is always refused. A real pre-vote is refused while
+// an election is running, unless it comes from that election's candidate, which has then given up.
+func (c *campaigns) refusesPreVote(ctx context.Context, request *raft.RequestPreVoteRequest) bool {
 	if isAnnouncement(request) {
-		n.onAnnouncement(request)
+		c.onAnnouncement(request)
 		return true
 	}
-	n.requests.awaitMainLoop(ctx)
-	running := n.runningElection()
+	c.loop.AwaitIdle(ctx)
+	running := c.runningElection()
 	return running != nil && running.candidate != raft.ServerAddress(request.Addr)
 }
 
 // isCampaignDue reports whether the leader has been silent for so long that the first voter is about to
 // campaign, or has just begun; see election.FailureDetector.NextCampaign. An election that began now
 // could not be announced in time.
-func (n *Node) isCampaignDue() bool {
-	leader := n.lastLeader.Load().ID
-	if leader.IsZero() || leader == n.cfg.Self.ID {
+func (c *campaigns) isCampaignDue() bool {
+	leader := c.leaders.lastKnown.Load().ID
+	if leader.IsZero() || leader == c.local.instance {
 		return false
 	}
-	lease := n.cfg.Lease
+	lease := c.lease
 	firstTurn := protocol.LeaderTimeout(lease, election.CampaignHeadStart)
 	from := max(firstTurn-election.CampaignStagger, lease/2) // a shorter silence is normal
-	silence := n.peer(serverID(leader)).sinceRenewal()
+	silence := c.contacts.peer(serverID(leader)).sinceRenewal()
 	return from <= silence && silence < lease+election.CampaignStagger
 }
 
-// withholdsPreVote reports whether Raft's own timer must not start an election now. If the running
-// election is this node's own, Raft has already given it up.
-func (n *Node) withholdsPreVote() bool {
-	running := n.runningElection()
-	return running != nil && running.candidate != n.addr || n.isCampaignDue()
-}
+// withholdsPreVote reports whether to suppress the pre-vote that Raft's own timer has started. An
+// election of this node is no reason for that: when the timer fires, Raft has given that election up.
+func (c *campaigns) withholdsPreVote() bool { return c.otherElectionRuns() || c.isCampaignDue() }
 
 // ElectionTimeoutFor returns the least time for which a candidate waits for votes, given its lease and
 // the sync time of the slowest voter.
@@ -114,19 +161,19 @@ func ElectionTimeoutFor(lease, sync time.Duration) time.Duration {
 	return max(TimeoutForLease(lease), protocol.VoteWait(sync))
 }
 
-func (n *Node) electionTimeout() time.Duration {
-	return ElectionTimeoutFor(n.cfg.Lease, n.slowestSync())
+func (c *campaigns) electionTimeout() time.Duration {
+	return ElectionTimeoutFor(c.lease, c.slowestSync())
 }
 
 // updateElectionTimeout passes electionTimeout to Raft, which uses it for its next election.
-func (n *Node) updateElectionTimeout() {
-	r := n.raft.Load()
+func (c *campaigns) updateElectionTimeout() {
+	r := c.local.raft.Load()
 	if r == nil {
 		return
 	}
-	c := r.ReloadableConfig()
-	c.ElectionTimeout = n.electionTimeout()
-	if err := r.ReloadConfig(c); err != nil {
-		n.cfg.Log.Warn("failed to change Raft's election timeout", "timeout", c.ElectionTimeout, "error", err)
+	config := r.ReloadableConfig()
+	config.ElectionTimeout = c.electionTimeout()
+	if err := r.ReloadConfig(config); err != nil {
+		c.log.Warn("failed to change Raft's election timeout", "timeout", config.ElectionTimeout, "error", err)
 	}
 }

@@ -78,7 +78,7 @@ func TestAnnouncementLastsWithLongLease(t *testing.T) {
 		must.Do(t, l.hosts[0].stop())
 		must.Do(t, l.hosts[1].Campaign(t.Context()))
 		time.Sleep(2500 * time.Millisecond)
-		if got := l.hosts[2].runningElection(); got == nil || got.candidate != l.hosts[1].addr {
+		if got := l.hosts[2].campaigns.runningElection(); got == nil || got.candidate != l.hosts[1].local.addr {
 			t.Errorf("runningElection() on n3 = %+v while n2 stores its vote, want the election of n2", got)
 		}
 	})
@@ -169,15 +169,15 @@ func TestRaftTimerYieldsToCampaign(t *testing.T) {
 			l.formOnDisks(3 * time.Second)(50 * time.Millisecond)
 			term := l.hosts[0].Leader().Term
 			must.Do(t, l.hosts[0].stop())
-			silence := l.hosts[1].peer(l.hosts[0].id).sinceRenewal()
+			silence := l.hosts[1].contacts.peer(l.hosts[0].local.id).sinceRenewal()
 			time.Sleep(l.lease - election.CampaignHeadStart - silence)
 			for _, h := range l.hosts[1:] {
-				if h.Stats().Term == term && !h.withholdsPreVote() {
+				if h.Stats().Term == term && !h.campaigns.withholdsPreVote() {
 					t.Errorf("%s would send a pre-vote at the time of the first campaign, want it withheld", h.self.Name)
 				}
 			}
 			lastTerm := term + 1
-			if l.hosts[1].raft.Load().State() == raft.Candidate {
+			if l.hosts[1].local.raft.Load().State() == raft.Candidate {
 				lastTerm++ // forceElection may skip a term to end a pre-vote
 			}
 			must.Do(t, l.hosts[1].ReplaceLeader(t.Context(), term))
@@ -230,7 +230,7 @@ func TestSyncTimeIsMedianOfRecentWrites(t *testing.T) {
 		for _, ms := range []time.Duration{400, 0, 50, 50, 50, 0, 0, 0} {
 			setSyncTime(ms * time.Millisecond)
 			l.propose(h, fsm.Command{Drain: &fsm.Drain{Node: h.self.ID}})
-			got = append(got, h.slowestSync()/time.Millisecond)
+			got = append(got, h.syncTimes.slowest()/time.Millisecond)
 		}
 		if want := []time.Duration{0, 0, 0, 50, 50, 50, 50, 0}; !slices.Equal(got, want) {
 			t.Errorf("sync times in milliseconds after each write = %d, want %d", got, want)

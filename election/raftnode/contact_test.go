@@ -113,3 +113,14 @@ func TestRenewalsAloneDoNotKeepLeader(t *testing.T) {
 		}
 	})
 }
+
+func TestLateReplyDoesNotRaiseMatch(t *testing.T) {
+	var p peerState
+	p.claimOverlap(5)
+	p.advanceMatch(5, 10)
+	p.claimOverlap(4)
+	p.advanceMatch(4, 20)
+	if now, next := p.matchIn(5), p.matchIn(6); now != 10 || next != 0 {
+		t.Errorf("matchIn(5) = %d and matchIn(6) = %d after a reply from term 4, want 10 and 0", now, next)
+	}
+}

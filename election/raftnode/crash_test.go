@@ -54,7 +54,7 @@ func TestCrashChild(t *testing.T) {
 		}
 		os.Exit(0)
 	}()
-	waitUntil(t, "Raft is running", func() bool { return n.raft.Load() != nil })
+	waitUntil(t, "Raft is running", func() bool { return n.local.raft.Load() != nil })
 	if !n.HasState() {
 		must.Do(t, n.Bootstrap(t.Context(), []fsm.Node{self}))
 	}
@@ -81,7 +81,7 @@ func TestCrashChild(t *testing.T) {
 			fmt.Printf("\nhold %d\n", hold.Milliseconds())
 		}
 		if i%7 == 0 {
-			must.Do(t, n.raft.Load().Snapshot().Error())
+			must.Do(t, n.local.raft.Load().Snapshot().Error())
 		}
 	}
 }

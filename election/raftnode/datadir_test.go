@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/election/raftnode/internal/raftlog"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
@@ -178,7 +179,7 @@ func TestCorruptWitnessPositionFile(t *testing.T) {
 	d := must.Get(OpenDataDir(t.TempDir()))(t)
 	defer d.Close()
 	must.Do(t, os.WriteFile(filepath.Join(d.Path(), fileWitnessPosition), []byte("{\n"), 0o600))
-	if _, err := d.WitnessPosition(); err == nil || !strings.Contains(err.Error(), damagedAdvice) {
-		t.Errorf("WitnessPosition() with a corrupt file = %v, want an error that contains %q", err, damagedAdvice)
+	if _, err := d.WitnessPosition(); err == nil || !strings.Contains(err.Error(), raftlog.DamagedAdvice) {
+		t.Errorf("WitnessPosition() with a corrupt file = %v, want an error that contains %q", err, raftlog.DamagedAdvice)
 	}
 }

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+
+	"github.com/quorate/quorate/election/raftnode/internal/raftlog"
 )
 
 const (
@@ -34,11 +36,11 @@ func (d *DataDir) finishDiscard() error {
 	if _, err := os.Stat(d.file(fileDiscard)); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	} else if err != nil {
-		return wrapDirError(d.path, "read the data directory", err)
+		return raftlog.WrapDirError(d.path, "read the data directory", err)
 	}
 	for _, names := range [][]string{instanceFiles, {fileDiscard}} {
 		if err := d.removeDurably(names); err != nil {
-			return wrapDirError(d.path, "delete the state of the removed instance in", err)
+			return raftlog.WrapDirError(d.path, "delete the state of the removed instance in", err)
 		}
 	}
 	return nil

@@ -25,14 +25,7 @@ func newDiskMonitor(stallThreshold time.Duration, onChange func(DiskHealth)) *di
 	return m
 }
 
-// diskProbe returns the periodic test of this node's disk.
-func (n *Node) diskProbe() diskhealth.Probe {
-	p := diskhealth.Probe{Dir: n.cfg.Dir.Path(), Interval: diskhealth.NodeProbeInterval}
-	if before := n.cfg.BeforeProbe; before != nil {
-		p.Before = func() error {
-			before()
-			return nil
-		}
-	}
-	return p
+// unwatchedDisk returns the monitor for stores that no running node uses.
+func unwatchedDisk() *diskhealth.Monitor {
+	return newDiskMonitor(defaultDiskStall, func(DiskHealth) {})
 }

@@ -165,8 +165,6 @@ func TestStoppingDoesNotWaitForAHungDisk(t *testing.T) {
 		if err := h.Propose(ctx, assign(h, h.self.ID)); !errors.Is(err, ErrUnknownOutcome) {
 			t.Fatalf("Propose() on a hung disk = %v, want ErrUnknownOutcome", err)
 		}
-		closed := false
-		h.stores.close = func() error { closed = true; return nil }
 		before := time.Now()
 		if err := h.stop(); err != nil {
 			t.Error(err)
@@ -174,7 +172,7 @@ func TestStoppingDoesNotWaitForAHungDisk(t *testing.T) {
 		if took := time.Since(before); took != shutdownTimeout {
 			t.Errorf("stopping with a hung disk took %v, want %v", took, shutdownTimeout)
 		}
-		if closed {
+		if h.store.isClosed.Load() {
 			t.Error("the stores were closed while a write was in progress, want them left open")
 		}
 	})

@@ -5,6 +5,8 @@ import (
 	"fmt"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/quorate/quorate/election/raftnode/internal/raftlog"
 )
 
 // Raft guarantees that committed entries are permanent and that each term has at most one leader.
@@ -23,26 +25,25 @@ import (
 // and the voter would wait for ever to replay the entries that are gone.
 //
 //quorate:rule detect-diverged-log
-func (n *Node) checkDivergence(a *raft.AppendEntriesRequest) error {
-	r := n.raft.Load()
-	if r == nil || len(a.Entries) == 0 {
+func checkDivergence(r *raft.Raft, s *raftlog.Stores, a *raft.AppendEntriesRequest) error {
+	if len(a.Entries) == 0 {
 		return nil
 	}
-	committed := max(r.AppliedIndex(), n.stores.knownCommitted)
+	committed := max(r.AppliedIndex(), s.KnownCommitted)
 	last := r.LastIndex()
 	if a.Term < r.CurrentTerm() {
 		return nil
 	}
 	for _, e := range a.Entries {
 		var own raft.Log
-		if e.Index > last || n.stores.log.GetLog(e.Index, &own) != nil {
+		if e.Index > last || s.Log.GetLog(e.Index, &own) != nil {
 			return nil
 		}
 		// Equal checksums show that the leader has the same entry, even if its copy is corrupt.
 		sameChecksum := len(e.Extensions) > 0 && bytes.Equal(own.Extensions, e.Extensions)
 		sameContent := own.Type == e.Type && bytes.Equal(own.Data, e.Data)
 		same := own.Term == e.Term && (sameContent || sameChecksum)
-		isLeadersLog := n.stores.atStart.LastTerm == a.Term && r.CurrentTerm() == a.Term
+		isLeadersLog := s.AtStart.LastTerm == a.Term && r.CurrentTerm() == a.Term
 		if !same && (own.Term == e.Term || e.Index <= committed || isLeadersLog) {
 			return fmt.Errorf("the Raft log has diverged: entry %d on this node (term %d) differs from that of the "+
 				"leader %s (term %d). A voter lost committed entries, usually because a machine or the witness was "+
@@ -50,7 +51,7 @@ func (n *Node) checkDivergence(a *raft.AppendEntriesRequest) error {
 				"later entries. To accept that, delete %s on this host, run `quorate remove` for this node on "+
 				"another node, and start quorate. To keep this node's state instead, run `quorate recover` on this "+
 				"host as described in docs/disaster-recovery.md",
-				e.Index, own.Term, n.trans.DecodePeer(a.Addr), e.Term, n.stores.path)
+				e.Index, own.Term, a.Addr, e.Term, s.Path())
 		}
 		if !same {
 			return nil // an uncommitted entry from another term, which hashicorp/raft will truncate
@@ -62,12 +63,12 @@ func (n *Node) checkDivergence(a *raft.AppendEntriesRequest) error {
 // withOverlap returns a copy of the request that starts one entry earlier, with an entry that the
 // follower should already have. It returns the request unchanged if this node no longer has that
 // entry.
-func (n *Node) withOverlap(a *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
+func withOverlap(log raft.LogStore, a *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
 	var overlap, before raft.Log
-	if a.PrevLogEntry == 0 || n.stores.log.GetLog(a.PrevLogEntry, &overlap) != nil {
+	if a.PrevLogEntry == 0 || log.GetLog(a.PrevLogEntry, &overlap) != nil {
 		return a
 	}
-	if overlap.Index > 1 && n.stores.log.GetLog(overlap.Index-1, &before) != nil {
+	if overlap.Index > 1 && log.GetLog(overlap.Index-1, &before) != nil {
 		return a
 	}
 	extended := *a

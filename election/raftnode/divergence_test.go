@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/quorate/quorate/election/raftnode/internal/raftlog"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
@@ -22,7 +23,7 @@ func backupStore(t *testing.T, h *host) *raft.InmemStore {
 		err = errors.Join(h.log.GetLog(i, e), backup.StoreLog(e))
 	}
 	must.Do(t, err)
-	for _, key := range []string{keyCurrentTerm, "LastVoteTerm"} {
+	for _, key := range []string{raftlog.KeyCurrentTerm, "LastVoteTerm"} {
 		if v, err := h.term.GetUint64([]byte(key)); err == nil {
 			_ = backup.SetUint64([]byte(key), v)
 		}
@@ -73,7 +74,7 @@ func TestDivergedLogIsDetected(t *testing.T) {
 						return a.Leader().Self && a.State().Term == a.Leader().Term
 					})
 				}
-				l.adjust = func(_ *host, n *Node) { n.stores.knownCommitted = committed }
+				l.adjust = func(_ *host, n *Node) { n.stores.KnownCommitted = committed }
 				l.start(1)
 				time.Sleep(5 * time.Second)
 				if err := b.stop(); err == nil || !strings.Contains(err.Error(), "has diverged") {

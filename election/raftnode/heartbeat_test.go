@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/quorate/quorate/election/raftnode/internal/raftlog"
 	"github.com/quorate/quorate/internal/protocol"
 )
 
@@ -26,7 +27,7 @@ func (s *fastPathTransport) beat(leader *host, term uint64) <-chan raft.RPCRespo
 	go s.handler(raft.RPC{RespChan: answer, Command: &raft.AppendEntriesRequest{
 		RPCHeader: raft.RPCHeader{
 			ProtocolVersion: raft.ProtocolVersionMax,
-			ID:              []byte(leader.id),
+			ID:              []byte(leader.local.id),
 			Addr:            []byte(leader.self.Address.String()),
 		},
 		Term: term,
@@ -86,7 +87,7 @@ func TestHeartbeatsThatChangeTheTermWait(t *testing.T) {
 			t.Errorf("response to a blocked heartbeat after the timeout = %+v, want the error %q",
 				r, errMainLoopBlocked)
 		}
-		if got := follower.Node.raft.Load().CurrentTerm(); got != term {
+		if got := follower.local.raft.Load().CurrentTerm(); got != term {
 			t.Errorf("term while the disk hangs = %d, want still %d", got, term)
 		}
 		if got := follower.Leader(); got.Term != term+3 || got.ID != leader.self.ID || got.Self {
@@ -102,7 +103,7 @@ func TestHeartbeatsThatChangeTheTermWait(t *testing.T) {
 			t.Errorf("response to a heartbeat of a newer term on a healthy disk = %+v (received: %v), want no error",
 				r, ok)
 		}
-		if got := follower.Node.raft.Load().CurrentTerm(); got != term+3 {
+		if got := follower.local.raft.Load().CurrentTerm(); got != term+3 {
 			t.Errorf("term after a heartbeat of a newer term = %d, want %d", got, term+3)
 		}
 	})
@@ -115,7 +116,7 @@ func TestStoredTermNeverDecreases(t *testing.T) {
 	write := func(term uint64) (returned bool) {
 		var ended sync.WaitGroup
 		ended.Go(func() {
-			if err := s.SetUint64([]byte(keyCurrentTerm), term); err != nil {
+			if err := s.SetUint64([]byte(raftlog.KeyCurrentTerm), term); err != nil {
 				t.Error(err)
 			}
 			returned = true
@@ -129,7 +130,7 @@ func TestStoredTermNeverDecreases(t *testing.T) {
 	if write(7) {
 		t.Error("SetUint64(term 7) after term 8 returned, want it to terminate its goroutine")
 	}
-	if got, err := store.GetUint64([]byte(keyCurrentTerm)); err != nil || got != 8 {
+	if got, err := store.GetUint64([]byte(raftlog.KeyCurrentTerm)); err != nil || got != 8 {
 		t.Errorf("stored term = %d, %v; want 8", got, err)
 	}
 	if err := s.SetUint64([]byte("LastVoteTerm"), 3); err != nil {

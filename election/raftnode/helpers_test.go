@@ -4,21 +4,25 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"net/netip"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/election/raftnode/internal/raftlog"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/raftlogtest"
 )
 
 func discardLogger() *slog.Logger { return slog.New(slog.DiscardHandler) }
+
+var instance = raftlogtest.Instance
 
 // A recorder is a Sink that records all events.
 type recorder struct {
@@ -77,20 +81,39 @@ type host struct {
 	snaps raft.SnapshotStore
 
 	*Node
-	sink *recorder
-	stop func() error
+	store *memoryStore // combines log and term for the current run
+	sink  *recorder
+	stop  func() error
+}
+
+// A memoryStore is a Store that only records that it was closed.
+type memoryStore struct {
+	raft.LogStore
+	raft.StableStore
+	isClosed atomic.Bool
+}
+
+func (m *memoryStore) Close() error {
+	m.isClosed.Store(true)
+	return nil
+}
+
+// newIdleNode returns a node without stores, which cannot run.
+func newIdleNode(d *DataDir) *Node {
+	return newNode(Config{Dir: d, Sink: &recorder{}}, &raftlog.Stores{Voters: &raftlog.VoterTracker{}, Disk: unwatchedDisk()})
 }
 
 // A lan is a set of hosts with in-memory transports, for use in a synctest bubble.
 type lan struct {
-	t       *testing.T
-	hosts   []*host
-	mu      sync.Mutex
-	trans   map[raft.ServerAddress]*raft.InmemTransport
-	running sync.Map           // instance ID to *Node
-	adjust  func(*host, *Node) // called before each start of a node
-	resume  bool               // see Config
-	lease   time.Duration      // of all nodes
+	t         *testing.T
+	hosts     []*host
+	mu        sync.Mutex
+	trans     map[raft.ServerAddress]*raft.InmemTransport
+	running   sync.Map           // instance ID to *Node
+	configure func(*Config)      // called before a node is created
+	adjust    func(*host, *Node) // called before each start of a node
+	resume    bool               // see Config
+	lease     time.Duration      // of all nodes
 	// A host that starts at this address gets no connections.
 	unreachable raft.ServerAddress
 }
@@ -113,22 +136,21 @@ func newLAN(t *testing.T, n int) *lan {
 func (l *lan) start(i int) *host {
 	h := l.hosts[i]
 	h.sink = &recorder{}
-	s := must.Get(newStores(h.log, h.term, h.snaps, newDiskMonitor(defaultDiskStall, h.sink.Disk)))(l.t)
-	closed := struct { // a placeholder: s already wraps the real stores
-		raft.LogStore
-		raft.StableStore
-		io.Closer
-	}{}
-	h.Node = newNode(Config{
+	h.store = &memoryStore{LogStore: h.log, StableStore: h.term}
+	s := must.Get(raftlog.New(h.store, h.snaps, newDiskMonitor(defaultDiskStall, h.sink.Disk)))(l.t)
+	cfg := Config{
 		Self:          h.self,
 		Dir:           &DataDir{},
-		Store:         closed,
 		Sink:          h.sink,
 		Log:           discardLogger(),
 		CommitTimeout: defaultCommitTimeout,
 		Resume:        l.resume,
 		Lease:         l.lease,
-	}, s)
+	}
+	if l.configure != nil {
+		l.configure(&cfg)
+	}
+	h.Node = newNode(cfg, s)
 	h.Node.newTransport = func() voteTransport { return l.connect(h.self.Address.String()) }
 	if l.adjust != nil {
 		l.adjust(h, h.Node)
@@ -139,7 +161,7 @@ func (l *lan) start(i int) *host {
 	l.running.Store(h.self.ID, h.Node)
 	go l.renew(ctx, h.self.ID, h.Node)
 	h.stop = sync.OnceValue(func() error { cancel(); return <-ended })
-	waitUntil(l.t, "Raft is running", func() bool { return h.Node.raft.Load() != nil })
+	waitUntil(l.t, "Raft is running", func() bool { return h.local.raft.Load() != nil })
 	return h
 }
 
@@ -155,7 +177,7 @@ func (l *lan) renew(ctx context.Context, from fsm.InstanceID, n *Node) {
 		case <-tick.C:
 		}
 		leader := n.Leader()
-		as := election.RaftView{Role: election.RaftFollower, Term: leader.Term, SyncTime: n.syncTime(from)}
+		as := election.RaftView{Role: election.RaftFollower, Term: leader.Term, SyncTime: n.syncTimes.of(from)}
 		if leader.Self {
 			as.Role = election.RaftLeader
 		}
@@ -244,7 +266,7 @@ func (l *lan) leaderExcept(old *host) *host {
 	var found *host
 	waitUntil(l.t, "a leader is elected", func() bool {
 		for _, h := range l.hosts {
-			if h != old && h.Node.raft.Load() != nil && h.Leader().Self {
+			if h != old && h.local.raft.Load() != nil && h.Leader().Self {
 				found = h
 				return true
 			}

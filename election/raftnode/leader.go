@@ -2,6 +2,7 @@ package raftnode
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -10,58 +11,71 @@ import (
 	"github.com/quorate/quorate/internal/util/syncx"
 )
 
-// leadEnqueueTimeout limits how long the first command of a term waits for Raft's main loop. After
-// a timeout the node checks again whether it is the leader.
-const leadEnqueueTimeout = 250 * time.Millisecond
+// A leaderWatch keeps track of which node is the leader.
+type leaderWatch struct {
+	local    *localServer
+	onChange func(LeaderInfo)
+	changed  syncx.Signal // wakes awaitChange
+
+	reported atomic.Pointer[LeaderInfo] // the last argument of onChange; never nil
+	// The last leader that Raft has known, even if it knows none now. Only ID and Term are set. Never nil.
+	lastKnown atomic.Pointer[LeaderInfo]
+	// The sender of the heartbeat with the newest term; nil if none.
+	heartbeatSender atomic.Pointer[LeaderInfo]
+}
+
+func newLeaderWatch(local *localServer, onChange func(LeaderInfo)) *leaderWatch {
+	w := &leaderWatch{local: local, onChange: onChange, changed: syncx.NewSignal()}
+	w.reported.Store(&LeaderInfo{})
+	w.lastKnown.Store(&LeaderInfo{})
+	return w
+}
 
 // observe is the observer filter that hashicorp/raft calls for every event. It always returns
 // false, because the observer has no channel.
-func (n *Node) observe(o *raft.Observation) bool {
+func (w *leaderWatch) observe(o *raft.Observation) bool {
 	switch data := o.Data.(type) {
 	case raft.LeaderObservation:
 		if id, err := fsm.ParseInstanceID(string(data.LeaderID)); err == nil {
-			n.lastLeader.Store(&LeaderInfo{ID: id, Term: o.Raft.CurrentTerm()})
+			w.lastKnown.Store(&LeaderInfo{ID: id, Term: o.Raft.CurrentTerm()})
 		}
-		n.leaderChanged.Notify()
+		w.changed.Notify()
 	case raft.RaftState:
-		n.leaderChanged.Notify()
+		w.changed.Notify()
 	}
 	return false
 }
 
-// watchLeader reports every change of leader to the sink, and proposes the first command of each
-// term that this node leads. It runs until ctx is done.
-func (n *Node) watchLeader(ctx context.Context, r *raft.Raft) {
-	for {
-		n.updateElectionTimeout() // the voters may have changed
-		info := n.currentLeader(r)
-		if info.Self && n.openedTerm.Load() != info.Term {
-			n.proposeLead(r, info.Term)
-		}
-		if info != *n.leader.Load() {
-			n.leader.Store(&info)
-			n.cfg.Sink.Leader(info)
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-n.leaderChanged:
-		case <-time.After(syncx.AlignedDelay(leaderPollInterval)):
-		}
+// awaitChange waits until the leader may have changed. It returns false if ctx is done first.
+func (w *leaderWatch) awaitChange(ctx context.Context) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-w.changed:
+	case <-time.After(syncx.AlignedDelay(leaderPollInterval)):
+	}
+	return true
+}
+
+// report calls onChange if info differs from the last report.
+func (w *leaderWatch) report(info LeaderInfo) {
+	if info != *w.reported.Load() {
+		w.reported.Store(&info)
+		w.onChange(info)
 	}
 }
 
-// currentLeader returns a consistent snapshot of the leader and the term.
-func (n *Node) currentLeader(r *raft.Raft) LeaderInfo {
+// current returns a consistent snapshot of the leader and the term.
+func (w *leaderWatch) current(r *raft.Raft) LeaderInfo {
 	for {
-		self := n.id
+		self := w.local.id
 		term := r.CurrentTerm()
 		state := r.State()
 		addr, id := r.LeaderWithID()
 		if r.CurrentTerm() != term {
 			continue
 		}
-		if latest := n.heartbeatLeader.Load(); latest != nil && latest.Term > term {
+		if latest := w.heartbeatSender.Load(); latest != nil && latest.Term > term {
 			return *latest
 		}
 		info := LeaderInfo{Self: state == raft.Leader && id == self, Term: term}
@@ -76,25 +90,23 @@ func (n *Node) currentLeader(r *raft.Raft) LeaderInfo {
 	}
 }
 
-// proposeLead proposes the Lead command, the first command of each term that this node leads.
-// Propose rejects all other commands until it is queued.
-func (n *Node) proposeLead(r *raft.Raft, term uint64) {
-	data, err := fsm.Command{Lead: &fsm.Lead{Node: n.cfg.Self.ID}, At: time.Now()}.Encode()
+// recordHeartbeat records the sender of a heartbeat as the leader if its term is the newest
+// so far. The main loop of a deposed leader may be blocked on its disk, and this is then the only
+// sign of the new leader.
+func (w *leaderWatch) recordHeartbeat(a *raft.AppendEntriesRequest) {
+	id, err := fsm.ParseInstanceID(string(a.ID))
 	if err != nil {
-		n.stopWith(err)
 		return
 	}
-	n.pendingApplies.Add(1)
-	future := r.Apply(data, leadEnqueueTimeout) // returns once the command is queued
-	n.openedTerm.Store(term)
-	go func() {
-		defer n.pendingApplies.Add(-1)
-		err := future.Error()
-		if err == nil {
-			n.broadcastCommit(future.Index(), term)
-		} else if n.openedTerm.CompareAndSwap(term, 0) {
-			// Makes watchLeader retry the failed proposal if this node still leads.
-			n.leaderChanged.Notify()
+	info := &LeaderInfo{ID: id, Address: w.local.trans.DecodePeer(a.Addr), Term: a.Term}
+	for {
+		old := w.heartbeatSender.Load()
+		if old != nil && old.Term >= info.Term {
+			return
 		}
-	}()
+		if w.heartbeatSender.CompareAndSwap(old, info) {
+			w.changed.Notify()
+			return
+		}
+	}
 }

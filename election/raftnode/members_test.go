@@ -2,14 +2,15 @@ package raftnode
 
 import (
 	"errors"
-	"fmt"
 	"net/netip"
 	"testing"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/quorate/quorate/election/raftnode/internal/raftlog"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/raftlogtest"
 )
 
 func TestRemoveServer(t *testing.T) {
@@ -124,58 +125,23 @@ func TestChangeWithOutdatedVoterSetFails(t *testing.T) {
 		if err := h.AddVoter(t.Context(), l.hosts[3].self, outdated); !errors.Is(err, ErrVotersChanged) {
 			t.Errorf("AddVoter() with an outdated voter set = %v, want ErrVotersChanged", err)
 		}
-		last := h.stores.voters.configs
-		h.stores.voters.configs = last[:len(last)-1] // as if it had changed since it was read
+		current := h.stores.Voters
+		h.stores.Voters = votersBeforeLastEntry(t, h) // as if the configuration had changed since it was read
 		if err := h.AddVoter(t.Context(), l.hosts[3].self, h.VoterLog().Last); err == nil {
 			t.Error("AddVoter() based on an outdated configuration index = nil, want an error")
 		}
-		h.stores.voters.configs = last
+		h.stores.Voters = current
 		if err := h.AddVoter(t.Context(), l.hosts[3].self, h.VoterLog().Last); err != nil {
 			t.Errorf("AddVoter() with the current voter set = %v, want nil", err)
 		}
 	})
 }
 
-// The index of the current configuration stays correct after every kind of change to the log.
-func TestCurrentConfigurationIndex(t *testing.T) {
-	config := func(index uint64) *raft.Log {
-		var c raft.Configuration
-		for i := range 1 + index%3 {
-			c.Servers = append(c.Servers, raft.Server{
-				ID:      raft.ServerID(instance(byte('a' + i)).String()),
-				Address: raft.ServerAddress(fmt.Sprint(index)),
-			})
-		}
-		return &raft.Log{Index: index, Term: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(c)}
-	}
-	command := func(index uint64) *raft.Log { return &raft.Log{Index: index, Term: 1, Type: raft.LogCommand} }
-	v := &voterTracker{}
-	for _, step := range []struct {
-		what string
-		do   func()
-		want uint64
-	}{
-		{"the first configuration", func() { v.onStored([]*raft.Log{config(1), command(2), command(3)}) }, 1},
-		{"two more configurations", func() { v.onStored([]*raft.Log{config(4), command(5), config(6)}) }, 6},
-		{"a truncation", func() { v.onDeleted(6, 6) }, 4},
-		{"an overwrite", func() { v.onStored([]*raft.Log{command(4)}) }, 1},
-		{"a new configuration", func() { v.onStored([]*raft.Log{command(5), config(6), command(7)}) }, 6},
-		{"a snapshot that includes the configuration", func() {
-			v.onSnapshot(raft.SnapshotMeta{Index: 7, Term: 1, ConfigurationIndex: 6})
-		}, 6},
-		{"a compaction", func() { v.onDeleted(1, 7) }, 6},
-		{"a snapshot that precedes the configuration", func() {
-			v.onStored([]*raft.Log{command(8), config(9)})
-			v.onSnapshot(raft.SnapshotMeta{Index: 8, Term: 1, ConfigurationIndex: 6})
-		}, 9},
-		{"a truncation after the snapshot", func() { v.onDeleted(9, 9) }, 6},
-		{"the leader's snapshot", func() {
-			v.onSnapshot(raft.SnapshotMeta{Index: 20, Term: 2, ConfigurationIndex: 15})
-		}, 15},
-	} {
-		step.do()
-		if got, err := v.configIndex(v.current().Last); err != nil || got != step.want {
-			t.Fatalf("configIndex() after %s = %d, %v; want %d", step.what, got, err, step.want)
-		}
-	}
+// votersBeforeLastEntry returns the voter tracker of a copy of the host's log that lacks the last entry.
+func votersBeforeLastEntry(t *testing.T, h *host) *raftlog.VoterTracker {
+	entries := raftlogtest.Entries(t, h.log)
+	store := raft.NewInmemStore()
+	must.Do(t, store.StoreLogs(entries[:len(entries)-1]))
+	s := must.Get(raftlog.New(&memoryStore{LogStore: store, StableStore: store}, raft.NewInmemSnapshotStore(), unwatchedDisk()))(t)
+	return s.Voters
 }

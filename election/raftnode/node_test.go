@@ -16,6 +16,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/protocol"
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/raftlogtest"
 )
 
 func withLAN(t *testing.T, n int, f func(*testing.T, *lan)) {
@@ -56,7 +57,7 @@ func TestCommandsReachEveryNode(t *testing.T) {
 				t.Errorf("%s: the sink's last state has index %d, want the node's current state with index %d",
 					h.self.Name, got.Index, h.AppliedIndex())
 			}
-			want := election.VoterLog{Last: set(1, 1, "abc"), LastCommitted: true}
+			want := election.VoterLog{Last: raftlogtest.VoterSet(1, 1, "abc"), LastCommitted: true}
 			if got := h.VoterLog(); !got.Equal(want) {
 				t.Errorf("%s: VoterLog() = %+v, want %+v", h.self.Name, got, want)
 			}
@@ -178,7 +179,7 @@ func TestNonvoterThenVoter(t *testing.T) {
 		if err := late.Campaign(t.Context()); !errors.Is(err, ErrNotVoter) {
 			t.Errorf("Campaign() on a non-voter = %v, want ErrNotVoter", err)
 		}
-		if got := h.VoterLog(); !slices.Equal(got.Last.Voters, set(0, 0, "ab").Voters) || !got.LastCommitted {
+		if got := h.VoterLog(); !slices.Equal(got.Last.Voters, raftlogtest.VoterSet(0, 0, "ab").Voters) || !got.LastCommitted {
 			t.Errorf("VoterLog() after adding a non-voter = %+v, want the same two voters, committed", got)
 		}
 		for range 2 {
@@ -187,8 +188,8 @@ func TestNonvoterThenVoter(t *testing.T) {
 		began := time.Now()
 		l.waitOnAll("three voters are committed", func(h *host) bool {
 			v := h.VoterLog()
-			return v.LastCommitted && slices.Equal(v.Last.Voters, set(0, 0, "abc").Voters) &&
-				slices.Equal(v.Previous.Voters, set(0, 0, "ab").Voters) ||
+			return v.LastCommitted && slices.Equal(v.Last.Voters, raftlogtest.VoterSet(0, 0, "abc").Voters) &&
+				slices.Equal(v.Previous.Voters, raftlogtest.VoterSet(0, 0, "ab").Voters) ||
 				h == late && v.LastCommitted && len(v.Last.Voters) == 3
 		})
 		// Until the nodes know of the commit, a lease also needs both earlier voters, and so the
@@ -320,11 +321,11 @@ func TestSnapshotRestoresNodeThatFellBehind(t *testing.T) {
 		for i := range 2 * trailingLogs {
 			l.propose(leader, assign(leader, l.hosts[i%2].self.ID))
 		}
-		must.Do(t, leader.raft.Load().Snapshot().Error())
+		must.Do(t, leader.local.raft.Load().Snapshot().Error())
 		if first, err := leader.log.FirstIndex(); err != nil || first < 2 {
 			t.Fatalf("FirstIndex() after a snapshot = %d, %v; want at least 2 (a compacted log)", first, err)
 		}
-		want := election.VoterLog{Last: set(1, 1, "abc"), LastCommitted: true}
+		want := election.VoterLog{Last: raftlogtest.VoterSet(1, 1, "abc"), LastCommitted: true}
 		if got := leader.VoterLog(); !got.Equal(want) {
 			t.Errorf("VoterLog() after compaction = %+v, want %+v", got, want)
 		}
@@ -369,7 +370,7 @@ func TestAtStartCountsCommandsNotTheSnapshotsEnd(t *testing.T) {
 			t.Fatal("AddNonvoter() with the address of an existing node = nil, want an error")
 		}
 		must.Do(t, h.AddNonvoter(t.Context(), newLAN(t, 2).hosts[1].self))
-		must.Do(t, h.raft.Load().Snapshot().Error())
+		must.Do(t, h.local.raft.Load().Snapshot().Error())
 		last := h.AppliedIndex()
 		must.Do(t, h.stop())
 		h.term = h.log.(*raft.InmemStore)
@@ -386,8 +387,8 @@ func TestEntryOfANewerVersionStopsTheNode(t *testing.T) {
 		l.form()
 		h := l.hosts[0]
 		before := h.State()
-		future := h.raft.Load().Apply([]byte(`{"Drain":{"Node":"n1"}}`), time.Second)
-		waitUntil(t, "n1 stops", func() bool { return h.Node.raft.Load() == nil })
+		future := h.local.raft.Load().Apply([]byte(`{"Drain":{"Node":"n1"}}`), time.Second)
+		waitUntil(t, "n1 stops", func() bool { return h.local.raft.Load() == nil })
 		err := h.stop()
 		if err == nil || !strings.Contains(err.Error(), "newer version") ||
 			!strings.Contains(err.Error(), fmt.Sprintf("log entry %d ", future.Index())) {

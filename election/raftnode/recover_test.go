@@ -6,14 +6,16 @@ import (
 	"io/fs"
 	"net/netip"
 	"os"
+	"syscall"
 	"testing"
-	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/election/raftnode/internal/raftlog"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/raftlogtest"
 	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
@@ -113,14 +115,22 @@ func TestRecover(t *testing.T) {
 func TestInterruptedRecover(t *testing.T) {
 	tier.Long(t)
 	selves, dirs, epoch := lostCluster(t)
-	s := must.Get(openStores(dirs[0], nil, newRaftLogger(discardLogger()),
-		newDiskMonitor(time.Hour, func(DiskHealth) {})))(t)
-	info := must.Get(s.readRecoveryInfo())(t)
-	state := must.Get(singleNodeState(info.State, selves[0], instance(77)))(t)
-	must.Do(t, errors.Join(s.writeRecoverySnapshot(state, selves[0], info), s.close()))
-	s = reopen(t, dirs[0])
-	wantEntries(t, "the readable log after an interrupted recovery", s.log, nil)
-	must.Do(t, s.close())
+	open := func() *raftlog.Stores {
+		return must.Get(raftlog.Open(dirs[0].forLog(), nil, newRaftLogger(discardLogger()), unwatchedDisk()))(t)
+	}
+	s := open()
+	s.WrapDisk(func(log raft.LogStore, stable raft.StableStore) (raft.LogStore, raft.StableStore) {
+		disk := &undeletableStore{LogStore: log}
+		disk.full.Store(true)
+		return disk, stable
+	})
+	if err := forceRecover(s, selves[0], instance(77)); !errors.Is(err, syscall.ENOSPC) {
+		t.Fatalf("forceRecover() on a disk that cannot delete = %v, want ENOSPC", err)
+	}
+	must.Do(t, s.Close())
+	s = open()
+	raftlogtest.WantEntries(t, "the readable log after an interrupted recovery", s.Log, nil)
+	must.Do(t, s.Close())
 	checkRecovered(t, selves[0], dirs[0], selves[1:], epoch)
 }
 
@@ -158,9 +168,9 @@ func TestSurvivorIgnoresStaleLogTail(t *testing.T) {
 	}.Encode()
 	must.Do(t, err)
 	must.Do(t, log.StoreLog(&raft.Log{Index: 4, Term: 4, Type: raft.LogCommand, Data: tail}))
-	s, err := newStores(log, log, snaps, newDiskMonitor(time.Hour, func(DiskHealth) {}))
+	s, err := raftlog.New(&memoryStore{LogStore: log, StableStore: log}, snaps, unwatchedDisk())
 	must.Do(t, err)
-	info, err := s.readRecoveryInfo()
+	info, err := readRecoveryInfo(s)
 	if err != nil || info.LastIndex != 3 || info.LastTerm != 5 || len(info.State.Assignments) != 0 {
 		t.Errorf("readRecoveryInfo() = %+v with assignments %v, %v; want index 3, term 5 and no assignments",
 			info, info.State.Assignments, err)

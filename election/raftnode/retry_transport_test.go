@@ -72,8 +72,8 @@ func TestStaleEntryIsNotCommitted(t *testing.T) {
 			LeaderCommitIndex: 5,
 		}
 		var r raft.AppendEntriesResponse
-		p := retryTransport{s.InmemTransport, s.to.Node}
-		if err := p.AppendEntries(s.to.id, raft.ServerAddress(s.to.self.Address.String()), a, &r); err != nil ||
+		p := retrying(s.to.Node, s.InmemTransport)
+		if err := p.AppendEntries(s.to.local.id, raft.ServerAddress(s.to.self.Address.String()), a, &r); err != nil ||
 			!r.Success {
 			t.Fatalf("AppendEntries() = %+v, %v; want success", r, err)
 		}
@@ -135,11 +135,11 @@ func TestElectionOutlivesDeadConnections(t *testing.T) {
 		},
 		"transfer": func(p retryTransport) error { return p.TimeoutNow("n2", "", nil, nil) },
 	} {
-		n := newNode(Config{}, &stores{voters: &voterTracker{}, disk: newDiskMonitor(time.Second, nil)})
-		if err := ask(retryTransport{&staleTransport{dead: maxPool}, n}); err != nil {
+		n := newIdleNode(&DataDir{})
+		if err := ask(retrying(n, &staleTransport{dead: maxPool})); err != nil {
 			t.Errorf("%s request with a pool of dead connections = %v, want it retried until it succeeds", what, err)
 		}
-		if err := ask(retryTransport{&staleTransport{dead: 100}, n}); err == nil {
+		if err := ask(retrying(n, &staleTransport{dead: 100})); err == nil {
 			t.Errorf("%s request to a dead process = nil, want an error", what)
 		}
 	}
@@ -164,11 +164,18 @@ func TestEntriesSkipResetConnections(t *testing.T) {
 		for dead, want := range map[int]time.Duration{maxPool + 1: 0, 2 * (maxPool + 2): 2 * retryInterval} {
 			began := time.Now()
 			request := &raft.AppendEntriesRequest{Term: n.Leader().Term, PrevLogEntry: 1}
-			transport := retryTransport{&staleTransport{dead: dead}, n}
-			err := transport.AppendEntries(n.id, n.addr, request, &raft.AppendEntriesResponse{})
+			transport := retrying(n, &staleTransport{dead: dead})
+			err := transport.AppendEntries(n.local.id, n.local.addr, request, &raft.AppendEntriesResponse{})
 			if took := time.Since(began); err != nil || took != want {
 				t.Errorf("AppendEntries() with %d failures = %v after %v, want nil after %v", dead, err, took, want)
 			}
 		}
 	})
+}
+
+// retrying returns the node's retryTransport with another inner transport.
+func retrying(n *Node, inner voteTransport) retryTransport {
+	_, outgoing := n.wrapTransport(inner)
+	outgoing.voteTransport = inner
+	return outgoing
 }

@@ -5,6 +5,8 @@ import (
 	"io"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/quorate/quorate/internal/raftentry"
 )
 
 // skipRedundantSnapshot acknowledges and discards a snapshot that contains nothing new, bypassing
@@ -20,8 +22,14 @@ import (
 // The reply reports success, which is accurate: the node has every entry up to the end of the
 // snapshot, and the leader continues from there. After an error, the leader would resend the same
 // snapshot forever.
-func (t serialTransport) skipRedundantSnapshot(ctx context.Context, rpc raft.RPC, s *raft.InstallSnapshotRequest) bool {
-	if !t.acceptSnapshotTerm(ctx, s) || !t.n.hasEntriesThrough(s.LastLogIndex, s.LastLogTerm) {
+func (t serialTransport) skipRedundantSnapshot(
+	ctx context.Context, r *raft.Raft, rpc raft.RPC, s *raft.InstallSnapshotRequest,
+) bool {
+	if !t.acceptSnapshotTerm(ctx, s) {
+		return false
+	}
+	end := raftentry.Position{Term: s.LastLogTerm, Index: s.LastLogIndex}
+	if !t.stores.HasEntriesThrough(end, r.AppliedIndex()) {
 		return false
 	}
 	go func() { // exits when the connection closes, at the latest
@@ -41,43 +49,23 @@ func (t serialTransport) skipRedundantSnapshot(ctx context.Context, rpc raft.RPC
 // no later request can change the log before the snapshot is handled, because all requests pass
 // through forward. Any earlier check of the log could be out of date.
 func (t serialTransport) acceptSnapshotTerm(ctx context.Context, s *raft.InstallSnapshotRequest) bool {
-	return t.call(ctx, &raft.AppendEntriesRequest{RPCHeader: s.RPCHeader, Term: s.Term}, nil) == nil
-}
-
-// hasEntriesThrough reports whether the node has all entries up to the last one of a leader's
-// snapshot. Applied entries and the contents of snapshots are committed, and committed entries are
-// identical on all nodes, so it is enough to have applied that index. Otherwise, a log that has an
-// entry with the same index and term also has all earlier entries. The node applies them when it
-// learns the leader's commit index.
-//
-// This relies on intact Raft logs. A node that has lost its log cannot rejoin under its old
-// instance ID (see DataDir).
-func (n *Node) hasEntriesThrough(index, term uint64) bool {
-	r := n.raft.Load()
-	if r == nil {
-		return false
-	}
-	if index <= r.AppliedIndex() {
-		return true
-	}
-	var e raft.Log
-	err := n.stores.log.GetLog(index, &e)
-	return err == nil && e.Term == term
+	accepted, _ := t.loop.Call(ctx, &raft.AppendEntriesRequest{RPCHeader: s.RPCHeader, Term: s.Term}, nil)
+	return accepted
 }
 
 // matchSnapshot returns rpc without its check of the previous entry, if it is an AppendEntries
 // request that continues exactly where the restored snapshot ends. hashicorp/raft compares with the
 // snapshot only if its cached log ends earlier. Otherwise it looks for the entry in the log, which
 // does not have it, and would reject the leader's entries until the leader takes another snapshot.
-func (t serialTransport) matchSnapshot(ctx context.Context, rpc raft.RPC) raft.RPC {
+func (m *mainLoop) matchSnapshot(ctx context.Context, rpc raft.RPC) raft.RPC {
 	a, ok := rpc.Command.(*raft.AppendEntriesRequest)
-	if !ok || !t.n.stores.stale.isContinuedBy(a) {
+	if !ok || !m.continuesSnapshot(a) {
 		return rpc
 	}
 	// The main loop may be installing a newer snapshot. Entries that were stored below that one
 	// could bring back an older membership.
-	t.awaitMainLoop(ctx)
-	if !t.n.stores.stale.isContinuedBy(a) {
+	m.AwaitIdle(ctx)
+	if !m.continuesSnapshot(a) {
 		return rpc
 	}
 	matched := *a
@@ -86,9 +74,4 @@ func (t serialTransport) matchSnapshot(ctx context.Context, rpc raft.RPC) raft.R
 	matched.LeaderCommitIndex = cappedCommitIndex(a) // discarded entries must never be committed
 	rpc.Command = &matched
 	return rpc
-}
-
-// isContinuedBy reports whether a request continues exactly where the restored snapshot ends.
-func (s *staleEntries) isContinuedBy(a *raft.AppendEntriesRequest) bool {
-	return a.PrevLogEntry != 0 && position{Term: a.PrevLogTerm, Index: a.PrevLogEntry} == *s.restored.Load()
 }

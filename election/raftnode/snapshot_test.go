@@ -92,7 +92,7 @@ func (fl *fakeLeader) entries(term, commit uint64, entries []*raft.Log) *raft.Ap
 
 func (fl *fakeLeader) send(a *raft.AppendEntriesRequest) error {
 	var r raft.AppendEntriesResponse
-	err := fl.AppendEntries(fl.to.id, raft.ServerAddress(fl.to.self.Address.String()), a, &r)
+	err := fl.AppendEntries(fl.to.local.id, raft.ServerAddress(fl.to.self.Address.String()), a, &r)
 	if err == nil && !r.Success {
 		err = errors.New("the follower rejected the AppendEntries request")
 	}
@@ -105,7 +105,7 @@ func (fl *fakeLeader) snapshot(term, lastIndex, lastTerm uint64) raft.InstallSna
 	state := must.Get((&fsm.State{Index: lastIndex, Term: lastTerm}).Encode())(fl.t)
 	data := bytes.NewReader(state)
 	var r raft.InstallSnapshotResponse
-	must.Do(fl.t, fl.InstallSnapshot(fl.to.id, raft.ServerAddress(fl.to.self.Address.String()),
+	must.Do(fl.t, fl.InstallSnapshot(fl.to.local.id, raft.ServerAddress(fl.to.self.Address.String()),
 		&raft.InstallSnapshotRequest{
 			RPCHeader:          fl.header(),
 			SnapshotVersion:    raft.SnapshotVersionMax,
@@ -152,12 +152,12 @@ func TestRedundantSnapshotIsSkipped(t *testing.T) {
 					t.Errorf("InstallSnapshot response has success %v and term %d, want %v and %d",
 						got.Success, got.Term, tt.success, tt.nowTerm)
 				}
-				r := s.to.Node.raft.Load()
+				r := s.to.local.raft.Load()
 				if r.AppliedIndex() != tt.applied || r.CurrentTerm() != tt.nowTerm {
 					t.Errorf("after the snapshot, applied index = %d and term = %d, want %d and %d",
 						r.AppliedIndex(), r.CurrentTerm(), tt.applied, tt.nowTerm)
 				}
-				if got := len(s.to.servers()); got != tt.members {
+				if got := len(s.to.local.servers()); got != tt.members {
 					t.Errorf("after the snapshot, the configuration has %d members, want %d", got, tt.members)
 				}
 				synctest.Wait()
@@ -188,7 +188,7 @@ func TestSnapshotIsCheckedAfterQueuedEntries(t *testing.T) {
 		if err := <-stored; err != nil {
 			t.Error(err)
 		}
-		if got, applied := len(s.to.servers()), s.to.Node.raft.Load().AppliedIndex(); got != 2 || applied != 5 {
+		if got, applied := len(s.to.local.servers()), s.to.local.raft.Load().AppliedIndex(); got != 2 || applied != 5 {
 			t.Errorf("after the snapshot, the node has %d members and applied index %d, want 2 and 5", got, applied)
 		}
 	})

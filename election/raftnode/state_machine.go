@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/quorate/quorate/election/raftnode/internal/raftlog"
 	"github.com/quorate/quorate/fsm"
 )
 
@@ -25,7 +26,7 @@ type AppliedEvent struct {
 // one goroutine at a time.
 type stateMachine struct {
 	sink    EventSink
-	voters  *voterTracker
+	voters  *raftlog.VoterTracker
 	state   atomic.Pointer[fsm.State]
 	err     error       // the first fatal error; once it is set, no more commands are applied
 	onFatal func(error) // stops the node
@@ -61,7 +62,7 @@ func (m *stateMachine) ApplyBatch(logs []*raft.Log) []any {
 	for i, l := range logs {
 		if l.Type == raft.LogConfiguration {
 			flush(i)
-			m.voters.onCommit(l.Index)
+			m.voters.OnCommit(l.Index)
 			continue
 		}
 		cmd, ok := m.decode(l)
@@ -104,7 +105,7 @@ func (m *stateMachine) Snapshot() (raft.FSMSnapshot, error) {
 
 // Restore replaces the state with the contents of a snapshot.
 func (m *stateMachine) Restore(r io.ReadCloser) error {
-	state, err := readState(r)
+	state, err := raftlog.ReadState(r)
 	if err := errors.Join(err, r.Close()); err != nil {
 		return err
 	}
@@ -120,14 +121,7 @@ type stateSnapshot struct{ state *fsm.State }
 
 // Persist writes the snapshot.
 func (s stateSnapshot) Persist(sink raft.SnapshotSink) error {
-	b, err := s.state.Encode()
-	if err == nil {
-		_, err = sink.Write(b)
-	}
-	if err != nil {
-		return errors.Join(fmt.Errorf("write snapshot: %w", err), sink.Cancel())
-	}
-	return sink.Close()
+	return raftlog.WriteState(sink, s.state)
 }
 
 // Release implements raft.FSMSnapshot and does nothing.

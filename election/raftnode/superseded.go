@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"os"
 
+	"github.com/quorate/quorate/election/raftnode/internal/raftlog"
 	"github.com/quorate/quorate/fsm"
 )
 
@@ -30,7 +31,7 @@ func (d *DataDir) SupersededBy() (s *SupersedingCluster, err error) {
 // ClearSupersededBy removes the record that another cluster has superseded this node's cluster.
 func (d *DataDir) ClearSupersededBy() error {
 	if err := os.Remove(d.file(fileSuperseded)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return wrapDirError(d.path, "remove "+fileSuperseded+" in the data directory", err)
+		return raftlog.WrapDirError(d.path, "remove "+fileSuperseded+" in the data directory", err)
 	}
 	return nil
 }

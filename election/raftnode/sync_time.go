@@ -1,10 +1,21 @@
 package raftnode
 
 import (
+	"sync"
 	"time"
 
+	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 )
+
+// syncTimes holds how long each node's disk needs for one sync; see election.RaftView.SyncTime. The
+// timeouts of elections and commits grow with the slowest disk.
+type syncTimes struct {
+	self       fsm.InstanceID
+	voters     func() election.VoterLog
+	isRenewing func(fsm.InstanceID) bool
+	byNode     sync.Map // fsm.InstanceID to time.Duration
+}
 
 // onSyncTime handles a new median of this node's own syncs.
 func (n *Node) onSyncTime(sync time.Duration) {
@@ -16,25 +27,27 @@ func (n *Node) onSyncTime(sync time.Duration) {
 
 // recordSyncTime records the sync time of this or another node.
 func (n *Node) recordSyncTime(id fsm.InstanceID, sync time.Duration) {
-	if sync != n.syncTime(id) {
-		n.syncTimes.Store(id, sync)
-		n.updateElectionTimeout()
+	if sync != n.syncTimes.of(id) {
+		n.syncTimes.set(id, sync)
+		n.campaigns.updateElectionTimeout()
 	}
 }
 
-// syncTime returns the last known sync time of a node, or zero if there is none.
-func (n *Node) syncTime(id fsm.InstanceID) time.Duration {
-	stored, _ := n.syncTimes.Load(id)
+func (s *syncTimes) set(id fsm.InstanceID, sync time.Duration) { s.byNode.Store(id, sync) }
+
+// of returns the last known sync time of a node, or zero if there is none.
+func (s *syncTimes) of(id fsm.InstanceID) time.Duration {
+	stored, _ := s.byNode.Load(id)
 	sync, _ := stored.(time.Duration)
 	return sync
 }
 
-// slowestSync returns the longest sync time of this node and the voters whose renewals arrive. The
-// disk of a dead voter may have been failing, and no election waits for it.
-func (n *Node) slowestSync() time.Duration {
-	slowest := n.syncTime(n.cfg.Self.ID)
-	for _, id := range n.VoterLog().Last.Voters {
-		if sync := n.syncTime(id); sync > slowest && n.isRenewing(id) {
+// slowest returns the longest sync time of this node and the voters whose renewals arrive. A dead voter
+// does not count: its disk may have been failing, and no election waits for it.
+func (s *syncTimes) slowest() time.Duration {
+	slowest := s.of(s.self)
+	for _, id := range s.voters().Last.Voters {
+		if sync := s.of(id); sync > slowest && s.isRenewing(id) {
 			slowest = sync
 		}
 	}

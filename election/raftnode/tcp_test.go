@@ -69,7 +69,7 @@ func runReal(t testing.TB, self fsm.Node, d *DataDir, s StreamLayer, commit time
 		}
 	}
 	t.Cleanup(stop)
-	eventually.True(t, self.Name+" runs", 0, func() bool { return n.raft.Load() != nil })
+	eventually.True(t, self.Name+" runs", 0, func() bool { return n.local.raft.Load() != nil })
 	return n, stop
 }
 
@@ -243,13 +243,13 @@ func TestLogFileIsLockedInMemory(t *testing.T) {
 	n := must.Get(Open(Config{Self: fsm.Node{ID: d.Instance()}, Dir: d, Sink: &recorder{}, Log: discardLogger()}))(t)
 	path := d.file(fileLog)
 	for index := uint64(1); index <= 3; index++ {
-		must.Do(t, n.stores.log.StoreLog(&raft.Log{Index: index, Term: 1, Data: make([]byte, 100<<10)}))
+		must.Do(t, n.stores.Log.StoreLog(&raft.Log{Index: index, Term: 1, Data: make([]byte, 100<<10)}))
 		size := must.Get(os.Stat(path))(t).Size()
 		if locked := resident.LockedBytes(t, os.Getpid(), path); locked != size {
 			t.Errorf("after entry %d, %d bytes of the log file are locked in memory, want all %d", index, locked, size)
 		}
 	}
-	must.Do(t, n.stores.close())
+	must.Do(t, n.stores.Close())
 	if locked := resident.LockedBytes(t, os.Getpid(), path); locked != 0 {
 		t.Errorf("%d bytes of the log file are locked after the stores were closed, want 0", locked)
 	}

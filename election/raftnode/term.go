@@ -2,8 +2,11 @@ package raftnode
 
 import (
 	"context"
+	"sync/atomic"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/quorate/quorate/internal/util/syncx"
 )
 
 // Raft requires a server to adopt every higher term that it sees. A leader of hashicorp/raft that
@@ -12,38 +15,44 @@ import (
 // campaigned repeatedly during a partition, would then depose one leader after the other while the
 // cluster climbs by a single term per election.
 
-// reportHigherTerm asks adoptTerms to raise this node's term. It does not block.
-func (n *Node) reportHigherTerm(term uint64) {
+// A termAdopter raises this node's term.
+type termAdopter struct {
+	local   *localServer
+	loop    *mainLoop
+	highest atomic.Uint64 // the highest term in any reply that this node received as the leader
+	raised  syncx.Signal  // wakes run
+}
+
+// onReply records a term from a reply that is higher than this node's own. It does not block.
+func (t *termAdopter) onReply(term uint64) {
 	for {
-		known := n.highestTerm.Load()
-		if term <= known || n.highestTerm.CompareAndSwap(known, term) {
+		known := t.highest.Load()
+		if term <= known || t.highest.CompareAndSwap(known, term) {
 			break
 		}
 	}
-	n.termRaised.Notify()
+	t.raised.Notify()
 }
 
-// adoptTerms raises this node's Raft term to the highest one that it has seen in a reply while it
-// was the leader (see reportHigherTerm). It runs until ctx is done.
-func (n *Node) adoptTerms(ctx context.Context, r *raft.Raft) {
+// run raises this node's term to the highest one that onReply has recorded, until ctx is done.
+func (t *termAdopter) run(ctx context.Context, r *raft.Raft) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-n.termRaised:
+		case <-t.raised:
 		}
-		n.raiseTerm(ctx, r, n.highestTerm.Load())
+		t.raise(ctx, r, t.highest.Load())
 	}
 }
 
-// raiseTerm makes this node a follower in the given term, unless it has already reached that term.
-// The node's log must not be empty.
+// raise makes this node a follower in the given term, unless it has already reached that term. The
+// node's log must not be empty.
 //
-// hashicorp/raft has no call to set the term, so raiseTerm delivers a vote request with that term
-// for a candidate with an empty log. Raft adopts the term and refuses the vote.
-func (n *Node) raiseTerm(ctx context.Context, r *raft.Raft, term uint64) {
+// hashicorp/raft has no call to set the term, so raise delivers a vote request with that term for a
+// candidate with an empty log. Raft adopts the term and refuses the vote.
+func (t *termAdopter) raise(ctx context.Context, r *raft.Raft, term uint64) {
 	if term > r.CurrentTerm() {
-		request := &raft.RequestVoteRequest{RPCHeader: n.rpcHeader(n.id, n.addr), Term: term, LeadershipTransfer: true}
-		n.requests.deliver(ctx, raft.RPC{Command: request, RespChan: make(chan raft.RPCResponse, 1)})
+		t.loop.send(ctx, &raft.RequestVoteRequest{RPCHeader: t.local.header(), Term: term, LeadershipTransfer: true})
 	}
 }

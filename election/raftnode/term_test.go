@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/quorate/quorate/election/raftnode/internal/raftlog"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
@@ -48,7 +49,7 @@ func TestClusterAdoptsHigherTerm(t *testing.T) {
 			})
 			l.form()
 			must.Do(t, late.stop())
-			must.Do(t, late.term.SetUint64([]byte(keyCurrentTerm), ahead))
+			must.Do(t, late.term.SetUint64([]byte(raftlog.KeyCurrentTerm), ahead))
 			l.propose(l.hosts[0], fsm.Command{Drain: &fsm.Drain{Node: late.self.ID, Drained: true}})
 			l.start(size - 1)
 
@@ -88,7 +89,7 @@ func TestCampaignAfterFailedPreVote(t *testing.T) {
 			return h.AppliedIndex() == l.hosts[0].AppliedIndex()
 		})
 		must.Do(t, l.hosts[0].stop())
-		waitUntil(t, "n3 is a candidate", func() bool { return next.raft.Load().State() == raft.Candidate })
+		waitUntil(t, "n3 is a candidate", func() bool { return next.local.raft.Load().State() == raft.Candidate })
 		time.Sleep(10 * time.Millisecond) // let the pre-vote fail
 
 		start := time.Now()

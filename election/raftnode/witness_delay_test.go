@@ -86,17 +86,18 @@ func TestWitnessKnownWithoutDisk(t *testing.T) {
 	defer d.Close()
 	id := fsm.InstanceID{7}
 	must.Do(t, d.SetWitnessPosition(WitnessPosition{Instance: id}))
+	n := newIdleNode(d)
 	d.mu.Lock() // as during a write
 	defer d.mu.Unlock()
 	is := make(chan bool, 1)
-	go func() { is <- (&Node{cfg: Config{Dir: d}}).isSharedWitness(raft.ServerID(id.String())) }()
+	go func() { is <- n.witnesses.isShared(serverID(id)) }()
 	select {
 	case known := <-is:
 		if !known {
-			t.Error("isSharedWitness(stored witness) = false, want true")
+			t.Error("isShared(stored witness) = false, want true")
 		}
 	case <-time.After(10 * time.Second):
-		t.Error("isSharedWitness blocked for 10s during a write to the data directory, want it to return at once")
+		t.Error("isShared blocked for 10s during a write to the data directory, want it to return at once")
 	}
 }
 

@@ -1,7 +1,6 @@
 package raftnode
 
 import (
-	"github.com/hashicorp/raft"
 	"slices"
 
 	"github.com/quorate/quorate/fsm"
@@ -70,21 +69,4 @@ func (d *DataDir) SetWitnessPosition(w WitnessPosition) error {
 func (d *DataDir) cachedWitnessPosition() WitnessPosition {
 	w, _ := d.witnessCache.Load().(WitnessPosition) // zero if nothing is cached yet
 	return w
-}
-
-// isSharedWitness reports whether a Raft server is the shared witness, according to the witness
-// identity last stored in the data directory.
-func (n *Node) isSharedWitness(server raft.ServerID) bool {
-	w := n.cfg.Dir.cachedWitnessPosition()
-	return !w.Instance.IsZero() && serverID(w.Instance) == server
-}
-
-// TermAndIndex returns this node's current term and the index of its last log entry, or zeros if
-// Raft is not running.
-func (n *Node) TermAndIndex() (term, index uint64) {
-	r := n.raft.Load()
-	if r == nil {
-		return 0, 0
-	}
-	return r.CurrentTerm(), r.LastIndex()
 }

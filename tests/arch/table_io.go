@@ -27,10 +27,25 @@ var ioPackages = []packageSpec{
 		purpose: "the mutual TLS port between nodes, for Raft, gossip streams and peer RPCs",
 	},
 	{
-		path:        "election/raftnode",
+		path:  "election/raftnode",
+		layer: layerIO,
+		peerImports: []string{
+			"election/durable", "election/raftnode/internal/backlogclient", "election/raftnode/internal/raftlog",
+			"internal/diskhealth", "internal/util/syncx",
+		},
+		purpose: "the hashicorp/raft integration: transport, elections, membership and events",
+	},
+	{
+		path:        "election/raftnode/internal/backlogclient",
 		layer:       layerIO,
-		peerImports: []string{"election/durable", "internal/diskhealth", "internal/util/memlock", "internal/util/syncx"},
-		purpose:     "the hashicorp/raft integration: storage, transport, membership and events",
+		peerImports: []string{"election/raftnode/internal/raftlog", "internal/util/syncx"},
+		purpose:     "a host's side of the backlog on a shared witness: sealing, sending, fetching and adopting",
+	},
+	{
+		path:        "election/raftnode/internal/raftlog",
+		layer:       layerIO,
+		peerImports: []string{"internal/diskhealth", "internal/util/memlock", "internal/util/syncx"},
+		purpose:     "Raft's log, vote and snapshots on disk: checksums, stale entries and voter sets",
 	},
 	{
 		path:        "internal/announce/bgp",

@@ -158,6 +158,11 @@ var testPackages = []packageSpec{
 		purpose: "port reservations for tests that restart listeners",
 	},
 	{
+		path:    "tests/testutil/raftlogtest",
+		layer:   layerTests,
+		purpose: "Raft log entries for tests",
+	},
+	{
 		path:    "tests/testutil/releases",
 		layer:   layerTests,
 		purpose: "the commits that count as released",

@@ -156,7 +156,7 @@ var mutants = []mutant{
 	},
 	{rule: "unconfirmed-only-if-configured", body: `return true`},
 	{rule: "detect-witness-rollback", body: `return nil`, test: "./internal/cluster TestWitnessRemembers"},
-	{rule: "verify-log-entries", body: `return nil`, test: "./election/raftnode TestFlippedBitInLog"},
+	{rule: "verify-log-entries", body: `return nil`, test: "./election/raftnode/internal/raftlog TestFlippedBitInLog"},
 	{rule: "detect-diverged-log", body: `return nil`, test: "./election/raftnode TestDivergedLogIsDetected"},
 	{
 		rule: "discard-log-that-snapshot-replaces",
@@ -169,7 +169,7 @@ var mutants = []mutant{
 		if err := s.StableStore.SetUint64([]byte(keyLastVoteTerm), term); err != nil {
 			return err
 		}
-		return s.StableStore.Set([]byte(keyLastVoteCand), candidate)`,
+		return s.StableStore.Set([]byte(KeyLastVoteCand), candidate)`,
 		test: "./election/raftnode TestHalfStoredVote",
 	},
 	{rule: "adopt-only-newer-log", body: `return true`, test: "./election/raftnode TestReplayedBacklog"},

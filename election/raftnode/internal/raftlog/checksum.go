@@ -1,4 +1,4 @@
-package raftnode
+package raftlog
 
 import (
 	"errors"
@@ -16,7 +16,8 @@ import (
 
 // bbolt has no checksums for its data, so each log entry carries one; see package raftentry.
 
-var errCorruptLog = errors.New(damagedAdvice)
+// ErrCorrupt is wrapped by each error about a log entry that is corrupt or missing.
+var ErrCorrupt = errors.New(DamagedAdvice)
 
 // withChecksums returns copies of entries with checksums. It rejects an entry that arrives with a
 // wrong one.
@@ -34,7 +35,7 @@ func withChecksums(entries []*raft.Log) ([]*raft.Log, error) {
 }
 
 // GetLog reads and verifies an entry. A corrupt entry stops the node, and the error wraps
-// errCorruptLog. A stale entry is not found.
+// ErrCorrupt. A stale entry is not found.
 func (l *logStore) GetLog(index uint64, e *raft.Log) error {
 	if l.parent.stale.hides(index) {
 		return raft.ErrLogNotFound
@@ -47,21 +48,28 @@ func (l *logStore) GetLog(index uint64, e *raft.Log) error {
 	if err == nil || errors.Is(err, raft.ErrLogNotFound) || errors.Is(err, bolt.ErrDatabaseNotOpen) {
 		return err
 	}
-	err = fmt.Errorf("%w; %w", err, errCorruptLog)
-	l.parent.onCorrupt(fmt.Errorf("read log entry %d in %s: %w", index, l.parent.path, err))
+	err = fmt.Errorf("%w; %w", err, ErrCorrupt)
+	l.parent.OnCorrupt(fmt.Errorf("read log entry %d in %s: %w", index, l.parent.path, err))
 	return err
 }
 
-// A haltingLogStore is the log store that hashicorp/raft uses. The library panics if it cannot read
-// an entry that it must apply, which would prevent an orderly stop.
-type haltingLogStore struct {
+// A HaltingLog is the log store that hashicorp/raft uses. The library panics if it cannot read an
+// entry that it must apply, which would prevent an orderly stop.
+type HaltingLog struct {
 	*logStore
-	started atomic.Bool // raft.NewRaft has returned, so only the library's own goroutines call GetLog
+	started atomic.Bool
 }
+
+// HaltingLog returns the log store to pass to raft.NewRaft.
+func (s *Stores) HaltingLog() *HaltingLog { return &HaltingLog{logStore: s.Log} }
+
+// MarkStarted records that raft.NewRaft has returned. From then on, only the library's own goroutines
+// call GetLog, so GetLog may terminate its caller.
+func (l *HaltingLog) MarkStarted() { l.started.Store(true) }
 
 // GetLog reads an entry. If the entry is corrupt, GetLog waits until the node stops and then
 // terminates the calling goroutine.
-func (l *haltingLogStore) GetLog(index uint64, e *raft.Log) error {
+func (l *HaltingLog) GetLog(index uint64, e *raft.Log) error {
 	if l.parent.stale.isCachedOnly(index) {
 		// The library overwrites an entry only if it can read it and finds another term. No leader
 		// has an entry of term 0.
@@ -69,7 +77,7 @@ func (l *haltingLogStore) GetLog(index uint64, e *raft.Log) error {
 		return nil
 	}
 	err := l.logStore.GetLog(index, e)
-	if errors.Is(err, errCorruptLog) && l.started.Load() {
+	if errors.Is(err, ErrCorrupt) && l.started.Load() {
 		<-l.parent.stopped
 		runtime.Goexit()
 	}
@@ -87,19 +95,19 @@ type logCheck struct {
 // verifyLog reads the entries from first to last. It tolerates a checksum mismatch up to the index
 // of the snapshot, which replaces those entries. The entry at that index is still needed if others
 // follow it, because hashicorp/raft reads it when a new leader overwrites them.
-func (s *stores) verifyLog(snapshot, first, last uint64) (check logCheck, _ error) {
+func (s *Stores) verifyLog(snapshot, first, last uint64) (check logCheck, _ error) {
 	if first > last || first == 0 && last != 0 {
-		return check, fmt.Errorf("the log begins at entry %d and ends at entry %d; %w", first, last, errCorruptLog)
+		return check, fmt.Errorf("the log begins at entry %d and ends at entry %d; %w", first, last, ErrCorrupt)
 	}
 	for i := first; i <= last && i != 0; i++ {
 		var e raft.Log
-		err := s.log.GetLog(i, &e)
+		err := s.Log.GetLog(i, &e)
 		missing := errors.Is(err, raft.ErrLogNotFound)
 		switch {
 		case missing && i <= snapshot && i != last: // restoring a snapshot can leave a gap
 			check.lastMissing = i
 		case missing:
-			return check, fmt.Errorf("log entry %d is missing; %w", i, errCorruptLog)
+			return check, fmt.Errorf("log entry %d is missing; %w", i, ErrCorrupt)
 		case errors.Is(err, raftentry.ErrMismatch) && (i < snapshot || i == snapshot && i == last):
 			check = logCheck{lastCorrupt: i}
 		case err != nil:
@@ -112,13 +120,13 @@ func (s *stores) verifyLog(snapshot, first, last uint64) (check logCheck, _ erro
 }
 
 // discardCorrupt compacts the log up to the last corrupt entry that verifyLog has tolerated.
-func (s *stores) discardCorrupt(log *slog.Logger) error {
+func (s *Stores) discardCorrupt(log *slog.Logger) error {
 	index := s.check.lastCorrupt
 	if index == 0 {
 		return nil
 	}
-	if err := s.log.LogStore.DeleteRange(0, index); err != nil {
-		return wrapDirError(s.path, "discard a corrupt log entry in the data directory", err)
+	if err := s.Log.LogStore.DeleteRange(0, index); err != nil {
+		return WrapDirError(s.path, "discard a corrupt log entry in the data directory", err)
 	}
 	log.Warn("discarded a corrupt log entry that a snapshot replaces; check the disk", "index", index)
 	return nil
@@ -126,7 +134,7 @@ func (s *stores) discardCorrupt(log *slog.Logger) error {
 
 // addMissingChecksums rewrites the entries that have no checksum, because a quiet cluster keeps its
 // entries for years. A failure, as on a full disk, must not prevent the start.
-func (s *stores) addMissingChecksums(log *slog.Logger) {
+func (s *Stores) addMissingChecksums(log *slog.Logger) {
 	const batchSize = 64 // entries per transaction, which limits the growth of the file
 	for indexes := range slices.Chunk(s.check.unprotected, batchSize) {
 		if err := s.addChecksums(indexes); err != nil {
@@ -136,15 +144,15 @@ func (s *stores) addMissingChecksums(log *slog.Logger) {
 	}
 }
 
-func (s *stores) addChecksums(indexes []uint64) error {
+func (s *Stores) addChecksums(indexes []uint64) error {
 	var entries []*raft.Log
 	for _, index := range indexes {
 		e := new(raft.Log)
-		if err := s.log.GetLog(index, e); err != nil {
+		if err := s.Log.GetLog(index, e); err != nil {
 			return err
 		}
 		e.Extensions = raftentry.Checksum(e)
 		entries = append(entries, e)
 	}
-	return s.log.LogStore.StoreLogs(entries)
+	return s.Log.LogStore.StoreLogs(entries)
 }

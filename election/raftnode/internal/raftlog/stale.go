@@ -1,4 +1,4 @@
-package raftnode
+package raftlog
 
 import (
 	"errors"
@@ -33,8 +33,8 @@ type staleEntries struct {
 	mu syncx.ChanMutex
 	// The entries up to this index are stale but still on disk; zero if there are none.
 	hiddenThrough atomic.Uint64
-	// The index at which hashicorp/raft believes that the log ends, if the log was discarded beyond
-	// the snapshot; otherwise zero. The library corrects its belief only when it appends.
+	// If the log was discarded beyond the snapshot, hashicorp/raft still believes that it ends at
+	// this index. The library corrects that only when it appends. The field is zero otherwise.
 	cachedLast atomic.Uint64
 	// The last entry of the newest stored snapshot, and of the last restored one. Never nil.
 	stored, restored atomic.Pointer[position]
@@ -62,9 +62,9 @@ func (s *staleEntries) onSnapshot(meta raft.SnapshotMeta) {
 // given end of a snapshot. last is the index of the last log entry.
 //
 //quorate:rule discard-log-that-snapshot-replaces
-func (s *stores) lastStaleIndex(snapshot position, last uint64) (uint64, error) {
+func (s *Stores) lastStaleIndex(snapshot position, last uint64) (uint64, error) {
 	var e raft.Log
-	err := s.log.GetLog(snapshot.Index, &e)
+	err := s.Log.GetLog(snapshot.Index, &e)
 	switch {
 	case err == nil && e.Term == snapshot.Term:
 		return 0, nil
@@ -75,7 +75,7 @@ func (s *stores) lastStaleIndex(snapshot position, last uint64) (uint64, error) 
 	}
 	// Entries after the snapshot may have been appended and acknowledged since it was installed.
 	// They must stay, unless their term shows that they cannot follow it.
-	err = s.log.GetLog(snapshot.Index+1, &e)
+	err = s.Log.GetLog(snapshot.Index+1, &e)
 	switch {
 	case err == nil && e.Term < snapshot.Term:
 		return last, nil
@@ -87,7 +87,7 @@ func (s *stores) lastStaleIndex(snapshot position, last uint64) (uint64, error) 
 
 // hideStale hides the entries that the given end of a snapshot makes stale. It returns the result
 // of lastStaleIndex.
-func (s *stores) hideStale(snapshot position) (through uint64, _ error) {
+func (s *Stores) hideStale(snapshot position) (through uint64, _ error) {
 	first, last, err := s.logBounds()
 	if err != nil || last == 0 {
 		return 0, err
@@ -103,11 +103,11 @@ func (s *stores) hideStale(snapshot position) (through uint64, _ error) {
 
 // hideStaleAtStartup hides the stale entries of a log that verifyLog has checked. It writes
 // nothing. The entries are deleted when Raft restores the snapshot.
-func (s *stores) hideStaleAtStartup(snapshot raft.SnapshotMeta, state *fsm.State) error {
+func (s *Stores) hideStaleAtStartup(snapshot raft.SnapshotMeta, state *fsm.State) error {
 	// The metadata has no checksum, and a corrupt term would make a valid log look stale.
 	if state != nil && state.Index == snapshot.Index && state.Term != snapshot.Term {
 		return fmt.Errorf("snapshot %s ends in term %d, but its metadata says %d; %s",
-			snapshot.ID, state.Term, snapshot.Term, damagedAdvice)
+			snapshot.ID, state.Term, snapshot.Term, DamagedAdvice)
 	}
 	s.stale.onSnapshot(snapshot)
 	// Nothing connects the entries before a gap to the snapshot.
@@ -119,9 +119,9 @@ func (s *stores) hideStaleAtStartup(snapshot raft.SnapshotMeta, state *fsm.State
 	return nil
 }
 
-// onRestore discards the entries that the newest snapshot makes stale. It is called when the state
+// OnRestore discards the entries that the newest snapshot makes stale. It is called when the state
 // machine adopts that snapshot. Until then Raft may still need them, because a restore can fail.
-func (s *stores) onRestore() error {
+func (s *Stores) OnRestore() error {
 	s.stale.mu.Lock()
 	defer s.stale.mu.Unlock()
 	snapshot := s.stale.stored.Load()
@@ -132,7 +132,7 @@ func (s *stores) onRestore() error {
 	s.stale.restored.Store(snapshot)
 	if through > snapshot.Index {
 		s.stale.cachedLast.Store(through)
-		s.voters.onDeleted(snapshot.Index+1, through)
+		s.Voters.onDeleted(snapshot.Index+1, through)
 	}
 	_ = s.deleteStale() // the disk monitor reports a failure, and the next append retries
 	return nil
@@ -140,14 +140,14 @@ func (s *stores) onRestore() error {
 
 // deleteStale deletes the hidden entries in one transaction. While Raft runs, the caller must hold
 // s.stale.mu.
-func (s *stores) deleteStale() error {
+func (s *Stores) deleteStale() error {
 	through := s.stale.hiddenThrough.Load()
 	if through == 0 {
 		return nil
 	}
-	first, err := s.log.LogStore.FirstIndex()
+	first, err := s.Log.LogStore.FirstIndex()
 	if err == nil && first != 0 && first <= through {
-		err = s.write(func() error { return s.log.LogStore.DeleteRange(first, through) })
+		err = s.write(func() error { return s.Log.LogStore.DeleteRange(first, through) })
 	}
 	if err != nil {
 		return fmt.Errorf("delete the log entries up to %d, which a snapshot replaces: %w", through, err)
@@ -158,7 +158,7 @@ func (s *stores) deleteStale() error {
 
 // appendEntries writes entries to the log, after deleting any stale ones. At the next start, new
 // entries could otherwise be mistaken for a part of the stale log.
-func (s *stores) appendEntries(entries []*raft.Log) error {
+func (s *Stores) appendEntries(entries []*raft.Log) error {
 	s.stale.mu.Lock()
 	defer s.stale.mu.Unlock()
 	// Only a leader would append after the discarded entries, and this node cannot win an election
@@ -169,7 +169,7 @@ func (s *stores) appendEntries(entries []*raft.Log) error {
 	if err := s.deleteStale(); err != nil {
 		return err
 	}
-	if err := s.write(func() error { return s.log.LogStore.StoreLogs(entries) }); err != nil {
+	if err := s.write(func() error { return s.Log.LogStore.StoreLogs(entries) }); err != nil {
 		return err
 	}
 	s.stale.cachedLast.Store(0)
@@ -179,8 +179,9 @@ func (s *stores) appendEntries(entries []*raft.Log) error {
 // hides reports whether a stored entry at index must be treated as deleted.
 func (s *staleEntries) hides(index uint64) bool { return index <= s.hiddenThrough.Load() }
 
-// isCachedOnly reports whether index follows the snapshot and has been discarded, although
-// hashicorp/raft still counts it as a part of the log.
+// isCachedOnly reports whether hashicorp/raft expects an entry at index although it has been
+// discarded. The library caches where the log ends, and installing a snapshot does not reset that
+// cache.
 func (s *staleEntries) isCachedOnly(index uint64) bool {
 	return index > s.restored.Load().Index && index <= s.cachedLast.Load()
 }
@@ -205,4 +206,9 @@ func (l *logStore) LastIndex() (uint64, error) {
 		return 0, err
 	}
 	return last, nil
+}
+
+// ContinuesSnapshot reports whether a request continues exactly where the restored snapshot ends.
+func (s *Stores) ContinuesSnapshot(a *raft.AppendEntriesRequest) bool {
+	return a.PrevLogEntry != 0 && position{Term: a.PrevLogTerm, Index: a.PrevLogEntry} == *s.stale.restored.Load()
 }

@@ -1,9 +1,11 @@
-package raftnode
+package backlogclient
 
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
+	"io"
 
 	"github.com/hashicorp/raft"
 
@@ -23,24 +25,23 @@ func (b verifiedBacklog) end() position {
 	return position{Term: last.Term, Index: last.Index}
 }
 
-// adoptBacklog verifies the backlog in a reply, and reports whether it has become a part of the log. It
-// runs in serialTransport.forward, so that no other node's request changes the log meanwhile.
-func (n *Node) adoptBacklog(ctx context.Context, r *raft.Raft, reply backlog.Reply) (adopted bool, err error) {
+// adoptBacklog verifies the backlog in a reply, adds it to the log, and reports whether it did so.
+// Requests from other nodes wait meanwhile, so that none of them changes the log.
+func (c *Client) adoptBacklog(ctx context.Context, r *raft.Raft, reply backlog.Reply) (adopted bool, err error) {
 	if len(reply.Entries) == 0 {
 		return false, nil
 	}
-	n.requests.runExclusively(ctx, func() {
-		n.requests.awaitMainLoop(ctx)
-		running := n.runningElection()
-		if hasLeader(r) || running != nil && running.candidate != n.addr {
+	c.cfg.Loop.RunExclusively(ctx, func() {
+		c.cfg.Loop.AwaitIdle(ctx)
+		if hasLeader(r) || c.cfg.OtherElectionRuns() {
 			return // the leader or the winner will replicate its log
 		}
-		if reply = n.missingPart(reply); len(reply.Entries) == 0 {
+		if reply = c.missingPart(r, reply); len(reply.Entries) == 0 {
 			return
 		}
 		var b verifiedBacklog
-		if b, err = n.verifyBacklog(reply); err == nil {
-			err = n.requests.adopt(ctx, r, b)
+		if b, err = c.verifyBacklog(reply); err == nil {
+			err = c.adopt(ctx, r, b)
 			adopted = err == nil
 		}
 	})
@@ -49,12 +50,12 @@ func (n *Node) adoptBacklog(ctx context.Context, r *raft.Raft, reply backlog.Rep
 
 // missingPart returns the reply without what this node already has. That part is not verified, because it
 // may have been sealed before a key rotation.
-func (n *Node) missingPart(reply backlog.Reply) backlog.Reply {
-	if s := reply.Snapshot; s.Index != 0 && !n.hasEntriesThrough(s.Index, s.Term) {
+func (c *Client) missingPart(r *raft.Raft, reply backlog.Reply) backlog.Reply {
+	if s := reply.Snapshot; s.Index != 0 && !c.hasEntriesThrough(r, s.Position) {
 		return reply
 	}
 	entries := reply.Entries
-	for len(entries) > 0 && n.hasEntriesThrough(entries[0].Index, entries[0].Term) {
+	for len(entries) > 0 && c.hasEntriesThrough(r, entries[0].Position) {
 		entries = entries[1:]
 	}
 	return backlog.Reply{Entries: entries}
@@ -62,8 +63,8 @@ func (n *Node) missingPart(reply backlog.Reply) backlog.Reply {
 
 // verifyBacklog opens the seals of a reply that has entries. backlog.ReadReply has checked that its parts
 // follow each other, and the seals authenticate their positions.
-func (n *Node) verifyBacklog(reply backlog.Reply) (verifiedBacklog, error) {
-	s, err := n.sealer()
+func (c *Client) verifyBacklog(reply backlog.Reply) (verifiedBacklog, error) {
+	s, err := c.sealer()
 	if err != nil {
 		return verifiedBacklog{}, err
 	}
@@ -85,19 +86,20 @@ func (n *Node) verifyBacklog(reply backlog.Reply) (verifiedBacklog, error) {
 
 // adopt replaces the end of the log with a backlog, if that makes the log more up to date.
 //
-// The requests to Raft carry this node's own term, because a Campaign may have raised it above that of
-// the backlog's leader. Raft's check of the term therefore protects nothing here, and backlog.MayAdopt
-// replaces it. The requests name no leader and commit nothing, and no other node sees the responses.
-func (t serialTransport) adopt(ctx context.Context, r *raft.Raft, b verifiedBacklog) error {
-	if err := t.n.checkAdoption(b); err != nil {
+// adopt passes the entries to Raft as if a leader had sent them. A failed election may have raised this
+// node's term above the term of the entries, so the requests carry this node's own term. Raft then
+// cannot reject outdated entries by their term, and backlog.MayAdopt must do that instead. The requests
+// name no leader and commit nothing, and no other node sees the responses.
+func (c *Client) adopt(ctx context.Context, r *raft.Raft, b verifiedBacklog) error {
+	if err := c.checkAdoption(r, b); err != nil {
 		return err
 	}
-	term, err := t.becomeFollower(ctx, r, b.end().Term)
+	term, err := c.becomeFollower(ctx, r, b.end().Term)
 	if err != nil {
 		return err
 	}
 	// This node may have won an election, and extended its log, before it became a follower.
-	if err := t.n.checkAdoption(b); err != nil {
+	if err := c.checkAdoption(r, b); err != nil {
 		return err
 	}
 	if s := b.snapshot; s != nil {
@@ -111,7 +113,7 @@ func (t serialTransport) adopt(ctx context.Context, r *raft.Raft, b verifiedBack
 			ConfigurationIndex: s.configurationIndex,
 			Size:               int64(len(s.state)),
 		}
-		if err := t.call(ctx, request, bytes.NewReader(s.state)); err != nil {
+		if err := c.call(ctx, request, bytes.NewReader(s.state)); err != nil {
 			return fmt.Errorf("install the snapshot: %w", err)
 		}
 	}
@@ -122,7 +124,7 @@ func (t serialTransport) adopt(ctx context.Context, r *raft.Raft, b verifiedBack
 		PrevLogTerm:  b.prev.Term,
 		Entries:      b.entries,
 	}
-	if err := t.call(ctx, request, nil); err != nil {
+	if err := c.call(ctx, request, nil); err != nil {
 		return fmt.Errorf("append the entries from %d on: %w", b.entries[0].Index, err)
 	}
 	return nil
@@ -132,8 +134,8 @@ func (t serialTransport) adopt(ctx context.Context, r *raft.Raft, b verifiedBack
 var anonymousHeader = raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}
 
 // checkAdoption returns an error if the log must not be replaced with a backlog.
-func (n *Node) checkAdoption(b verifiedBacklog) error {
-	own, err := n.stores.lastPosition()
+func (c *Client) checkAdoption(r *raft.Raft, b verifiedBacklog) error {
+	own, err := c.cfg.Stores.LastPosition()
 	if err != nil {
 		return err
 	}
@@ -142,25 +144,42 @@ func (n *Node) checkAdoption(b verifiedBacklog) error {
 	case !backlog.MayAdopt(own, end):
 		return fmt.Errorf("they end at entry %d of term %d, and this node already has entry %d of term %d",
 			end.Index, end.Term, own.Index, own.Term)
-	case b.prev.Index < min(n.stores.knownCommitted, own.Index):
+	case b.prev.Index < min(c.cfg.Stores.KnownCommitted, own.Index):
 		return fmt.Errorf("they contradict the committed entry %d", b.prev.Index+1)
-	case b.snapshot == nil && !n.hasEntriesThrough(b.prev.Index, b.prev.Term):
+	case b.snapshot == nil && !c.hasEntriesThrough(r, b.prev):
 		return fmt.Errorf("they follow entry %d of term %d, which this node lacks", b.prev.Index, b.prev.Term)
 	}
 	return nil
 }
 
-// becomeFollower makes this node a follower in minTerm or a later term, which it returns. The node can then
-// lead only in a term after that one, in which Raft rejects the remaining requests of the adoption.
-func (t serialTransport) becomeFollower(ctx context.Context, r *raft.Raft, minTerm uint64) (term uint64, _ error) {
+// becomeFollower makes this node a follower in minTerm or a later term, and returns that term.
+//
+// The remaining requests of the adoption carry the returned term. If the node wins an election in the
+// meantime, its term is higher and Raft rejects them, so they can never overwrite a leader's log.
+func (c *Client) becomeFollower(ctx context.Context, r *raft.Raft, minTerm uint64) (term uint64, _ error) {
 	term = max(r.CurrentTerm(), minTerm)
-	err := t.call(ctx, &raft.AppendEntriesRequest{RPCHeader: anonymousHeader, Term: term}, nil)
+	err := c.call(ctx, &raft.AppendEntriesRequest{RPCHeader: anonymousHeader, Term: term}, nil)
 	if err == nil && r.State() != raft.Follower { // the candidate of a Campaign yields only to a higher term
 		term++
-		err = t.call(ctx, &raft.AppendEntriesRequest{RPCHeader: anonymousHeader, Term: term}, nil)
+		err = c.call(ctx, &raft.AppendEntriesRequest{RPCHeader: anonymousHeader, Term: term}, nil)
 	}
 	if err != nil {
 		return 0, fmt.Errorf("become a follower in term %d: %w", term, err)
 	}
 	return term, nil
+}
+
+var errRejected = errors.New("the request was rejected by this node's Raft: its term has changed, or its disk has failed")
+
+// call passes a request to this node's Raft, and returns an error unless Raft accepts it.
+func (c *Client) call(ctx context.Context, request any, body io.Reader) error {
+	accepted, err := c.cfg.Loop.Call(ctx, request, body)
+	if err == nil && !accepted {
+		return errRejected
+	}
+	return err
+}
+
+func (c *Client) hasEntriesThrough(r *raft.Raft, p position) bool {
+	return c.cfg.Stores.HasEntriesThrough(p, r.AppliedIndex())
 }

@@ -1,4 +1,4 @@
-package raftnode
+package backlogclient
 
 import (
 	"bytes"
@@ -53,7 +53,7 @@ func newSealer(cluster fsm.ClusterID, keys [][]byte) (sealer, error) {
 	return s, nil
 }
 
-func (n *Node) sealer() (sealer, error) { return newSealer(n.Cluster(), n.cfg.Backlog.Keys()) }
+func (c *Client) sealer() (sealer, error) { return newSealer(c.cfg.Cluster(), c.cfg.Keys()) }
 
 // context returns the data that a seal authenticates without containing it.
 func (s sealer) context(kind byte, numbers ...uint64) []byte {

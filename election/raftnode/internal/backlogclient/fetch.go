@@ -1,4 +1,4 @@
-package raftnode
+package backlogclient
 
 import (
 	"context"
@@ -19,88 +19,86 @@ const backlogPollInterval = 2 * time.Second
 // does not hold up the next.
 const fetchReplyTimeout = 3 * time.Second
 
-// onVoteRefused records that a server has refused this node a vote or a pre-vote. isCampaign means that
-// Campaign started the election, so that a leader does not justify the refusal.
-func (n *Node) onVoteRefused(by raft.ServerID, isCampaign bool) {
-	if !n.storesBacklog(by) {
-		return
-	}
+// OnVoteRefused records that the witness has refused this node a vote or a pre-vote. isCampaign is true
+// for a forced election. The witness grants such a vote even while it has a leader, so its refusal
+// shows that this node lacks entries.
+func (c *Client) OnVoteRefused(isCampaign bool) {
 	if isCampaign {
-		n.backlog.campaignRefused.Store(true)
+		c.campaignRefused.Store(true)
 	}
-	n.backlog.voteRefused.Notify()
+	c.voteRefused.Notify()
 }
 
-// catchUp adopts the witness's backlog whenever this node needs it for an election, until ctx is done.
-func (n *Node) catchUp(ctx context.Context, r *raft.Raft) {
+// CatchUp adopts the witness's backlog whenever this node needs it for an election, until ctx is done.
+func (c *Client) CatchUp(ctx context.Context, r *raft.Raft) {
 	var pause time.Duration
 	for syncx.Sleep(ctx, pause) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-n.backlog.voteRefused:
+		case <-c.voteRefused:
 		case <-time.After(syncx.AlignedDelay(backlogPollInterval)):
 		}
-		err := n.tryCatchUp(ctx, r)
+		err := c.tryCatchUp(ctx, r)
 		switch {
 		case err == nil || ctx.Err() != nil:
 			pause = 0
 			continue
 		case errors.Is(err, errNoReply): // the status reports an unreachable witness
-			n.setBacklogState(BacklogUnknown)
+			c.setState(Unknown)
 			pause = 0
 			continue
 		case !errors.Is(err, errRejected): // a rejection says nothing about the backlog
-			n.setBacklogState(BacklogIncomplete)
+			c.setState(Incomplete)
 		}
-		n.cfg.Log.Warn("failed to adopt the log entries that the witness has kept; retrying", "error", err)
+		c.cfg.Log.Warn("failed to adopt the log entries that the witness has kept; retrying", "error", err)
 		pause = backlogBackoff.Next(pause)
 	}
 }
 
 // tryCatchUp fetches and adopts the backlog if this node has no leader, and then starts an election.
-func (n *Node) tryCatchUp(ctx context.Context, r *raft.Raft) error {
-	isCampaign := n.backlog.campaignRefused.Swap(false)
-	_, _, hasWitness := n.backlogWitness()
+func (c *Client) tryCatchUp(ctx context.Context, r *raft.Raft) error {
+	isCampaign := c.campaignRefused.Swap(false)
+	_, _, hasWitness := c.cfg.Witness()
 	switch {
 	case hasWitness && r.State() == raft.Leader: // the witness's responses keep the state current
 		return nil
 	case !hasWitness || hasLeader(r):
-		n.setBacklogState(BacklogUnknown)
+		c.setState(Unknown)
 		return nil
 	}
-	from, err := n.stores.lastPosition()
+	from, err := c.cfg.Stores.LastPosition()
 	if err != nil {
 		return err
 	}
-	reply, err := n.fetchBacklog(ctx, r, from, isCampaign)
+	reply, err := c.fetchBacklog(ctx, r, from, isCampaign)
 	if err != nil {
 		return err
 	}
-	adopted, err := n.adoptBacklog(ctx, r, reply)
+	adopted, err := c.adoptBacklog(ctx, r, reply)
 	if err != nil {
 		return err
 	}
-	n.setBacklogState(backlogStateOf(reply.Status))
+	c.setState(stateOf(reply.Status))
 	if adopted {
-		n.cfg.Log.Info("caught up from the witness", "from", from.Index, "to", r.LastIndex())
-		if err := n.Campaign(ctx); err != nil && !errors.Is(err, ErrNotVoter) && ctx.Err() == nil {
-			n.cfg.Log.Warn("failed to start an election after catching up", "error", err)
+		c.cfg.Log.Info("caught up from the witness", "from", from.Index, "to", r.LastIndex())
+		if err := c.cfg.Campaign(ctx); err != nil && ctx.Err() == nil {
+			c.cfg.Log.Warn("failed to start an election after catching up", "error", err)
 		}
 	}
 	return nil
 }
 
 // fetchBacklog asks the witness for the backlog, as a candidate whose log ends at last.
-func (n *Node) fetchBacklog(ctx context.Context, r *raft.Raft, last position, isCampaign bool) (backlog.Reply, error) {
+func (c *Client) fetchBacklog(ctx context.Context, r *raft.Raft, last position, isCampaign bool) (backlog.Reply, error) {
 	request := &backlog.FetchRequest{RequestVoteRequest: raft.RequestVoteRequest{
-		RPCHeader:          n.rpcHeader(n.id, n.addr),
+		RPCHeader:          c.cfg.Header(),
 		Term:               r.CurrentTerm(),
 		LastLogTerm:        last.Term,
 		LastLogIndex:       last.Index,
 		LeadershipTransfer: isCampaign,
 	}}
-	return n.callWitness(ctx, backlog.KindFetch, request, fetchReplyTimeout)
+	return c.callWitness(ctx, backlog.KindFetch, request, fetchReplyTimeout)
 }
 
 func hasLeader(r *raft.Raft) bool {

@@ -1,6 +1,7 @@
-package raftnode
+package raftlog
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -11,13 +12,16 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// A voterTracker feeds an election.VoterSetTracker with the entries and snapshots that
+// ErrVotersChanged is the error of VoterTracker.ConfigIndex.
+var ErrVotersChanged = errors.New("the set of voters changed concurrently")
+
+// A VoterTracker feeds an election.VoterSetTracker with the entries and snapshots that
 // hashicorp/raft stores. Leases need the last two voter sets with their log positions (lease.md,
-// V5), and Raft.GetConfiguration returns no index. A voterTracker is safe for concurrent use.
-type voterTracker struct {
+// V5), and Raft.GetConfiguration returns no index. A VoterTracker is safe for concurrent use.
+type VoterTracker struct {
 	mu      sync.Mutex
 	tracker election.VoterSetTracker
-	// Called with mu held, which keeps the reports in order; nil until attach is called.
+	// Called with mu held, which keeps the reports in order; nil until Attach is called.
 	onChange func(election.VoterLog)
 
 	// The indexes of all configurations in the log, including those that change no voter; the last
@@ -28,7 +32,7 @@ type voterTracker struct {
 
 // onStored records entries that were written to the log. They replace all entries from the first
 // one's index on, whether or not Raft has deleted those first.
-func (v *voterTracker) onStored(entries []*raft.Log) {
+func (v *VoterTracker) onStored(entries []*raft.Log) {
 	if len(entries) == 0 {
 		return
 	}
@@ -50,7 +54,7 @@ func (v *voterTracker) onStored(entries []*raft.Log) {
 }
 
 // onDeleted records that entries were removed from the log.
-func (v *voterTracker) onDeleted(first, last uint64) {
+func (v *VoterTracker) onDeleted(first, last uint64) {
 	v.update(func(t *election.VoterSetTracker) bool {
 		// Forget the deleted configurations only if the log's tail was truncated. Those compacted
 		// into a snapshot remain in effect.
@@ -61,13 +65,13 @@ func (v *voterTracker) onDeleted(first, last uint64) {
 	})
 }
 
-// onCommit records that all entries up to index are committed.
-func (v *voterTracker) onCommit(index uint64) {
+// OnCommit records that all entries up to index are committed.
+func (v *VoterTracker) OnCommit(index uint64) {
 	v.update(func(t *election.VoterSetTracker) bool { return t.Commit(index) })
 }
 
 // onSnapshot records a durable snapshot, whether taken locally or received from the leader.
-func (v *voterTracker) onSnapshot(meta raft.SnapshotMeta) {
+func (v *VoterTracker) onSnapshot(meta raft.SnapshotMeta) {
 	v.update(func(t *election.VoterSetTracker) bool {
 		v.snapshotIndex = max(v.snapshotIndex, meta.Index)
 		later := slices.DeleteFunc(v.configs, func(i uint64) bool { return i <= meta.Index })
@@ -81,7 +85,7 @@ func (v *voterTracker) onSnapshot(meta raft.SnapshotMeta) {
 
 // update applies change to the VoterSetTracker with v.mu held, and calls onChange if the resulting
 // VoterLog has changed.
-func (v *voterTracker) update(change func(*election.VoterSetTracker) bool) {
+func (v *VoterTracker) update(change func(*election.VoterSetTracker) bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if change(&v.tracker) && v.onChange != nil {
@@ -89,24 +93,25 @@ func (v *voterTracker) update(change func(*election.VoterSetTracker) bool) {
 	}
 }
 
-// attach sets the callback for changes and immediately calls it with the current VoterLog.
-func (v *voterTracker) attach(onChange func(election.VoterLog)) {
+// Attach sets the callback for changes and immediately calls it with the current VoterLog.
+func (v *VoterTracker) Attach(onChange func(election.VoterLog)) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.onChange = onChange
 	onChange(v.tracker.View())
 }
 
-func (v *voterTracker) current() election.VoterLog {
+// Current returns the last two voter sets in the log.
+func (v *VoterTracker) Current() election.VoterLog {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return v.tracker.View()
 }
 
-// configIndex returns the log index of the current configuration, or ErrVotersChanged if expected
+// ConfigIndex returns the log index of the current configuration, or ErrVotersChanged if expected
 // is no longer the last voter set. hashicorp/raft rejects a change based on that index if the
 // configuration changes in the meantime.
-func (v *voterTracker) configIndex(expected election.VoterSet) (index uint64, err error) {
+func (v *VoterTracker) ConfigIndex(expected election.VoterSet) (index uint64, err error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	last := v.tracker.View().Last

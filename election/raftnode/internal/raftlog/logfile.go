@@ -1,4 +1,4 @@
-package raftnode
+package raftlog
 
 import (
 	"errors"
@@ -18,11 +18,11 @@ import (
 const openTimeout = 5 * time.Second
 
 // openLog opens the Raft log file in the data directory, and creates it if necessary.
-func openLog(d *DataDir) (Store, error) {
-	if _, err := checkLogFile(d.file(fileLog)); err != nil {
+func openLog(d Dir) (Store, error) {
+	if _, err := checkLogFile(d.logFile()); err != nil {
 		return nil, wrapLogError(d, err)
 	}
-	db, err := raftboltdb.NewBoltStore(d.file(fileLog))
+	db, err := raftboltdb.NewBoltStore(d.logFile())
 	if err != nil {
 		return nil, wrapLogError(d, err)
 	}
@@ -31,15 +31,15 @@ func openLog(d *DataDir) (Store, error) {
 
 // openLogReadOnly is like openLog, but writes nothing. It returns an empty store if the file is missing
 // or was never initialized.
-func openLogReadOnly(d *DataDir) (Store, error) {
-	isInitialized, err := checkLogFile(d.file(fileLog))
+func openLogReadOnly(d Dir) (Store, error) {
+	isInitialized, err := checkLogFile(d.logFile())
 	if err != nil {
 		return nil, wrapLogError(d, err)
 	}
 	if !isInitialized {
 		return emptyStore{raft.NewInmemStore()}, nil
 	}
-	db, err := raftboltdb.New(raftboltdb.Options{Path: d.file(fileLog), BoltOptions: readOnlyOptions()})
+	db, err := raftboltdb.New(raftboltdb.Options{Path: d.logFile(), BoltOptions: readOnlyOptions()})
 	if err != nil {
 		return nil, wrapLogError(d, err)
 	}
@@ -86,11 +86,11 @@ func checkLogFile(path string) (isInitialized bool, err error) {
 }
 
 // wrapLogError adds the path and advice to an error from opening the log file.
-func wrapLogError(d *DataDir, err error) error {
+func wrapLogError(d Dir, err error) error {
 	if isCorrupt(err) {
-		return fmt.Errorf("open %s: %w; %s", d.file(fileLog), err, damagedAdvice)
+		return fmt.Errorf("open %s: %w; %s", d.logFile(), err, DamagedAdvice)
 	}
-	return wrapDirError(d.path, "open "+fileLog+" in the data directory", err)
+	return WrapDirError(d.Path, "open "+FileName+" in the data directory", err)
 }
 
 // isCorrupt reports whether err means that the database file is corrupt. bbolt has no sentinel

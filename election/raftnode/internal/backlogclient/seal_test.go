@@ -1,4 +1,4 @@
-package raftnode
+package backlogclient
 
 import (
 	"bytes"
@@ -9,6 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/hashicorp/raft"
 
+	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/backlog"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
@@ -16,7 +17,7 @@ import (
 func testKey(n byte) []byte { return bytes.Repeat([]byte{n}, 32) }
 
 func testSealer(t testing.TB, cluster byte, keys ...[]byte) sealer {
-	return must.Get(newSealer(instance(cluster), keys))(t)
+	return must.Get(newSealer(fsm.ClusterID{cluster}, keys))(t)
 }
 
 var (

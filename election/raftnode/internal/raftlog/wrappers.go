@@ -1,0 +1,149 @@
+package raftlog
+
+// This file has the three stores that hashicorp/raft writes to.
+
+import (
+	"runtime"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// writeRetryInterval is the delay between attempts at a write whose failure cannot be returned to
+// hashicorp/raft.
+const writeRetryInterval = 100 * time.Millisecond
+
+// A logStore wraps Raft's log store to observe its writes and to checksum its entries.
+type logStore struct {
+	raft.LogStore
+	parent *Stores
+}
+
+func (l *logStore) StoreLog(e *raft.Log) error { return l.StoreLogs([]*raft.Log{e}) }
+
+// StoreLogs stores entries and reports any new voter set before it returns, and therefore before
+// this node acknowledges the entries.
+func (l *logStore) StoreLogs(entries []*raft.Log) error {
+	entries, err := withChecksums(entries)
+	if err != nil {
+		return err
+	}
+	if err := l.parent.appendEntries(entries); err != nil {
+		return err
+	}
+	l.parent.Voters.onStored(entries)
+	l.parent.markHasState()
+	return nil
+}
+
+func (l *logStore) DeleteRange(first, last uint64) error {
+	// Compacting a log that is entirely stale could delete the entry that shows it to be stale.
+	if end, err := l.LastIndex(); err != nil || end == 0 {
+		return err
+	}
+	if err := l.parent.write(func() error { return l.LogStore.DeleteRange(first, last) }); err != nil {
+		return err
+	}
+	l.parent.Voters.onDeleted(first, last)
+	return nil
+}
+
+// A stableStore wraps Raft's store for the term and the vote to observe its writes.
+type stableStore struct {
+	raft.StableStore
+	parent *Stores
+	mu     sync.Mutex
+	term   uint64 // the term that is on disk
+	// voteTerm is the term of the vote whose candidate hashicorp/raft stores next. Only Raft's main
+	// loop uses it.
+	voteTerm uint64
+}
+
+func (s *stableStore) Set(key, value []byte) error {
+	if string(key) == KeyLastVoteCand {
+		return s.storeVote(s.voteTerm, value)
+	}
+	return s.parent.write(func() error { return s.StableStore.Set(key, value) })
+}
+
+// storeVote stores the candidate of a vote, and then its term.
+//
+// hashicorp/raft uses the opposite order. If the second write is lost, the node then seems to have
+// voted for its previous candidate in the new term, and repeats that vote without comparing the
+// logs. In this order, a lost write leaves the new candidate with a past term. Such a vote has no
+// effect, because the node has stored the new term before, and rejects all requests of past terms.
+//
+//quorate:rule store-vote-whole
+func (s *stableStore) storeVote(term uint64, candidate []byte) error {
+	err := s.parent.write(func() error { return s.StableStore.Set([]byte(KeyLastVoteCand), candidate) })
+	if err != nil {
+		return err
+	}
+	return s.parent.write(func() error { return s.StableStore.SetUint64([]byte(keyLastVoteTerm), term) })
+}
+
+// SetUint64 stores a value. It never fails for the current term, because hashicorp/raft would
+// panic, and instead retries until the write succeeds. To other nodes that looks like a hung disk,
+// and it is reported as a disk failure. If the node stops first, SetUint64 terminates the calling
+// goroutine, because it has no valid result to return.
+//
+// The term of a vote is held back until Set receives the candidate; see storeVote.
+func (s *stableStore) SetUint64(key []byte, value uint64) error {
+	if string(key) == keyLastVoteTerm {
+		s.voteTerm = value
+		return nil
+	}
+	write := func() error { return s.StableStore.SetUint64(key, value) }
+	if string(key) != KeyCurrentTerm {
+		return s.parent.write(write)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.term == value {
+		return nil // hashicorp/raft rewrites the same term at every start
+	}
+	for s.parent.write(write) != nil {
+		select {
+		case <-s.parent.stopped:
+			runtime.Goexit()
+		case <-time.After(writeRetryInterval):
+		}
+	}
+	s.term = value
+	s.parent.markHasState()
+	return nil
+}
+
+// A snapshotStore wraps Raft's snapshot store to observe its writes.
+type snapshotStore struct {
+	raft.SnapshotStore
+	parent *Stores
+}
+
+func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64, c raft.Configuration,
+	configurationIndex uint64, t raft.Transport) (raft.SnapshotSink, error) {
+	sink, err := s.SnapshotStore.Create(version, index, term, c, configurationIndex, t)
+	if err != nil {
+		s.parent.Disk.RecordFailure(err)
+		return nil, err
+	}
+	meta := raft.SnapshotMeta{Index: index, Term: term, Configuration: c, ConfigurationIndex: configurationIndex}
+	return &snapshotSink{SnapshotSink: sink, parent: s.parent, meta: meta}, nil
+}
+
+type snapshotSink struct {
+	raft.SnapshotSink
+	parent *Stores
+	meta   raft.SnapshotMeta
+}
+
+func (s *snapshotSink) Close() error {
+	if err := s.parent.trackWrite(s.SnapshotSink.Close); err != nil {
+		return err
+	}
+	s.parent.Voters.onSnapshot(s.meta)
+	s.parent.stale.onSnapshot(s.meta)
+	s.parent.markHasState()
+	return nil
+}
