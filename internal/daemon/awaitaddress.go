@@ -85,7 +85,7 @@ func (w *AddressWait) Run(
 			continue
 		}
 		last = current
-		notify(extensionMessage(startExtension))
+		extendTimeout(startExtension)
 		if cfg, err := load(); !config.LacksOnlyNodeAddress(cfg, err) || cfg.Address != w.cfg.Address {
 			return cfg, err
 		}

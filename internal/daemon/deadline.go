@@ -3,8 +3,6 @@ package daemon
 import (
 	"log/slog"
 	"os"
-	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -21,8 +19,8 @@ import (
 // It exceeds the unit's WatchdogSec, so that systemd's SIGABRT can produce stack traces first.
 const stuckTimeout = 20 * time.Second
 
-// A killDeadline derives from the notifications to systemd when the process must be killed. It is safe for
-// concurrent use. The zero value does nothing.
+// A killDeadline decides when the kernel kills the process. It is safe for concurrent use. The zero value does
+// nothing.
 type killDeadline struct {
 	mu        sync.Mutex
 	killAfter func(time.Duration) // replaces the previous deadline
@@ -32,7 +30,7 @@ type killDeadline struct {
 	loopBy, exitBy time.Time
 }
 
-// processDeadline observes every call of notify.
+// processDeadline is the deadline of this process. The functions in notify.go keep it in step with systemd.
 var processDeadline killDeadline
 
 // enforce makes the kernel enforce the deadline for the rest of the process's life, if systemd runs the daemon.
@@ -52,26 +50,47 @@ func (d *killDeadline) enforce(log *slog.Logger) {
 	d.loopTimeout = max(stuckTimeout, 2*watchdog)
 }
 
-// observe updates the deadline for a notification.
-func (d *killDeadline) observe(state string) {
+// onKeepalive records that the event loop is running.
+func (d *killDeadline) onKeepalive() {
+	d.update(func(now time.Time) { d.loopBy = now.Add(d.loopTimeout) })
+}
+
+// onStop records that the stop has begun. Further calls do not postpone the deadline.
+func (d *killDeadline) onStop() {
+	d.update(func(now time.Time) {
+		if d.exitBy.IsZero() {
+			d.exitBy = now.Add(stuckTimeout)
+		}
+	})
+}
+
+// onLoopExit records that the event loop has exited. The daemon then waits for no more connections, so an
+// earlier extension for them ends.
+func (d *killDeadline) onLoopExit() {
+	d.update(func(now time.Time) {
+		d.loopBy = time.Time{}
+		d.exitBy = now.Add(stuckTimeout)
+	})
+}
+
+// extend lets a stop that has begun take at least the time by from now.
+func (d *killDeadline) extend(by time.Duration) {
+	d.update(func(now time.Time) {
+		if extended := now.Add(by); !d.exitBy.IsZero() && extended.After(d.exitBy) {
+			d.exitBy = extended
+		}
+	})
+}
+
+// update calls change with d.mu held, and then sets the kernel's timer to the earlier of the two deadlines.
+func (d *killDeadline) update(change func(now time.Time)) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.killAfter == nil {
 		return
 	}
 	now := time.Now()
-	switch {
-	case state == watchdogMessage:
-		d.loopBy = now.Add(d.loopTimeout)
-	case state == finalStopMessage: // the loop has exited, and waits for no more connections
-		d.loopBy = time.Time{}
-		d.exitBy = now.Add(stuckTimeout)
-	case strings.HasPrefix(state, stopMessage) && d.exitBy.IsZero():
-		d.exitBy = now.Add(stuckTimeout)
-	}
-	if extended := now.Add(extensionIn(state)); !d.exitBy.IsZero() && extended.After(d.exitBy) {
-		d.exitBy = extended
-	}
+	change(now)
 	next := d.exitBy
 	if next.IsZero() || !d.loopBy.IsZero() && d.loopBy.Before(next) {
 		next = d.loopBy
@@ -79,11 +98,4 @@ func (d *killDeadline) observe(state string) {
 	if !next.IsZero() {
 		d.killAfter(next.Sub(now))
 	}
-}
-
-// extensionIn returns the time that a notification asks for, or zero.
-func extensionIn(state string) time.Duration {
-	_, value, _ := strings.Cut(state, extendKey)
-	micros, _ := strconv.ParseInt(value, 10, 64) // zero without the key, which comes last in a message
-	return time.Duration(micros) * time.Microsecond
 }

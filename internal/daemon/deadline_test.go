@@ -9,41 +9,45 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 func TestKillDeadline(t *testing.T) {
 	const (
 		s      = time.Second
-		beat   = watchdogMessage
 		never  = time.Duration(0)
 		hourly = time.Hour
 	)
-	keeps := stoppingMessage(fsm.Document{Groups: []fsm.Group{{KeepFor: hourly}}})
-	extend := extensionMessage(stopExtension)
+	type event = func(*killDeadline)
+	var (
+		beat     = (*killDeadline).onKeepalive
+		stop     = (*killDeadline).onStop
+		loopExit = (*killDeadline).onLoopExit
+		extend   = func(d *killDeadline) { d.extend(stopExtension) }
+		keeps    = func(d *killDeadline) { d.onStop(); d.extend(hourly + time.Minute) }
+	)
 	for name, tt := range map[string]struct {
-		messages []string // one every 10 s, beginning at 10 s
-		want     time.Duration
+		events []event // one every 10 s, beginning at 10 s
+		want   time.Duration
 	}{
-		"a slow start":                      {[]string{extend, "READY=1"}, never},
-		"frozen before the stop":            {[]string{beat, beat}, 40 * s},
-		"frozen during the stop":            {[]string{beat, stopMessage}, 30 * s},
-		"frozen while it keeps connections": {[]string{beat, keeps, beat, beat, beat}, 70 * s},
-		"a hung loop beside a slow hook":    {[]string{beat, stopMessage, extend}, 30 * s},
-		"a stop that makes no progress":     {[]string{stopMessage, beat, stopMessage}, 30 * s},
-		"a slow hook without a watchdog":    {[]string{stopMessage, extend, extend, extend}, 55 * s},
-		"connections without a watchdog":    {[]string{stopMessage, keeps, extend}, 80*s + hourly},
-		"stuck after the connections":       {[]string{keeps, beat, finalStopMessage}, 50 * s},
-		"a slow detachment of the fence":    {[]string{beat, finalStopMessage, extend, extend, extend}, 65 * s},
+		"a slow start":                      {[]event{extend, extend}, never},
+		"frozen before the stop":            {[]event{beat, beat}, 40 * s},
+		"frozen during the stop":            {[]event{beat, stop}, 30 * s},
+		"frozen while it keeps connections": {[]event{beat, keeps, beat, beat, beat}, 70 * s},
+		"a hung loop beside a slow hook":    {[]event{beat, stop, extend}, 30 * s},
+		"a stop that makes no progress":     {[]event{stop, beat, stop}, 30 * s},
+		"a slow hook without a watchdog":    {[]event{stop, extend, extend, extend}, 55 * s},
+		"connections without a watchdog":    {[]event{stop, keeps, extend}, 80*s + hourly},
+		"stuck after the connections":       {[]event{keeps, beat, loopExit}, 50 * s},
+		"a slow detachment of the fence":    {[]event{beat, loopExit, extend, extend, extend}, 65 * s},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			start := time.Now()
 			var got time.Duration
 			d := killDeadline{loopTimeout: stuckTimeout, killAfter: func(left time.Duration) { got = time.Since(start) + left }}
-			for _, m := range tt.messages {
+			for _, e := range tt.events {
 				time.Sleep(10 * s)
-				d.observe(m)
+				e(&d)
 			}
 			if got != tt.want {
 				t.Errorf("%s: the process is killed after %v, want %v (0s means never)", name, got, tt.want)

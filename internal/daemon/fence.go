@@ -35,7 +35,7 @@ type bpfFence struct {
 // openFence opens this cluster's fence. systemd then waits for as long as attaching at startup and
 // detaching at shutdown make progress.
 func (n *node) openFence() (*fence.Fence, error) {
-	return fence.Open(fence.Options{Tag: n.tag, Progress: newTimeoutExtender(notify)})
+	return fence.Open(fence.Options{Tag: n.tag, Progress: newTimeoutExtender(extendTimeout)})
 }
 
 func newBPFFence(n *node, f *fence.Fence) *bpfFence {

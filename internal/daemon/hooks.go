@@ -123,7 +123,7 @@ func (c *checksAndHooks) startHooks(ctx context.Context) (stop func()) {
 	var wg sync.WaitGroup
 	wg.Go(func() { c.fifo.Run(ctx) })
 	return func() {
-		notify(finalStopMessage)
+		notifyLoopExit()
 		cancel()
 		wg.Wait()
 		c.closeRunner()
@@ -140,6 +140,6 @@ func (c *checksAndHooks) closeRunner() {
 	}
 	c.hooks.Close(last, protocol.ExpendableStopTimeout-c.expendableTime)
 	if len(last) > 0 {
-		notify(finalStopMessage) // the stop hooks take no time from the rest of the shutdown
+		notifyLoopExit() // the stop hooks take no time from the rest of the shutdown
 	}
 }

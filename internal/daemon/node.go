@@ -181,14 +181,14 @@ func (n *node) start(ctx context.Context) (stopHooks func()) {
 func (n *node) awaitStop(ctx context.Context) error {
 	select {
 	case <-n.opt.Stop:
-		notify(stoppingMessage(n.document()))
+		notifyStopping(n.document())
 		n.readUnappliedLog()
 		n.post(core.Stop{})
 		var wg sync.WaitGroup
 		wg.Go(func() { n.endStopDelayOnRequest(ctx) })
-		awaitShutdown(ctx, n.agent.Stopping(), notify)
+		awaitShutdown(ctx, n.agent.Stopping(), extendTimeout)
 		wg.Wait()
-		n.services.expendableTime = superviseStop(ctx, n.services.hooks, notify, n.log)
+		n.services.expendableTime = superviseStop(ctx, n.services.hooks, extendTimeout, n.log)
 	case <-ctx.Done():
 	}
 	return nil

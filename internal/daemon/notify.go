@@ -20,10 +20,7 @@ var serviceManager = newNotifier(func(state string) {
 
 // notify sends a state change to systemd, and does nothing without systemd. It never blocks,
 // because the lease loop calls it and systemd may leave its socket unread for a while.
-func notify(state string) {
-	processDeadline.observe(state)
-	serviceManager.enqueue(state)
-}
+func notify(state string) { serviceManager.enqueue(state) }
 
 // A notifier sends messages to systemd asynchronously and in order.
 type notifier struct {
@@ -41,32 +38,45 @@ func newNotifier(send func(string)) *notifier {
 const (
 	watchdogMessage = "WATCHDOG=1"
 	stopMessage     = "STOPPING=1"
-	extendKey       = "EXTEND_TIMEOUT_USEC="
-	// finalStopMessage is sent when the agent's loop has exited. It extends the systemd watchdog
-	// timeout, because the hooks of an abrupt shutdown may take longer than the unit's
-	// WatchdogSec. The watchdog is still active at that point, because the loop's last keepalive
-	// re-armed it after the shutdown began. killDeadline still bounds the shutdown.
-	finalStopMessage = stopMessage + "\nWATCHDOG_USEC=60000000"
 )
 
-// stoppingMessage returns the notification that the daemon is shutting down. With keep_connections
-// it also extends the stop timeout: the daemon waits for its existing client connections, which the
-// new owner forwards to it, to end, and the timeout would kill it first. A second signal still
-// stops the daemon immediately.
-func stoppingMessage(doc fsm.Document) string {
+// notifyStopping reports that the daemon is shutting down. With keep_connections it also extends
+// the stop timeout: the daemon waits for its existing client connections, which the new owner
+// forwards to it, to end, and the timeout would kill it first. A second signal still stops the
+// daemon immediately.
+func notifyStopping(doc fsm.Document) {
+	processDeadline.onStop()
 	var maxKeep time.Duration
 	for _, g := range doc.Groups {
 		maxKeep = max(maxKeep, g.KeepFor)
 	}
 	if maxKeep == 0 {
-		return stopMessage
+		notify(stopMessage)
+		return
 	}
-	return stopMessage + "\n" + extensionMessage(maxKeep+time.Minute)
+	extension := maxKeep + time.Minute
+	processDeadline.extend(extension)
+	notify(stopMessage + "\n" + extensionMessage(extension))
 }
 
-// extensionMessage returns the notification that postpones the start or stop timeout, and systemd's watchdog, until
-// d from now. It does not shorten a timeout that ends later.
-func extensionMessage(d time.Duration) string { return fmt.Sprint(extendKey, d.Microseconds()) }
+// notifyLoopExit reports that the agent's loop has exited. It extends systemd's watchdog timeout, because
+// the hooks of an abrupt shutdown may take longer than the unit's WatchdogSec. The watchdog is still
+// active, because the loop's last keepalive re-armed it after the shutdown began.
+func notifyLoopExit() {
+	processDeadline.onLoopExit()
+	notify(stopMessage + "\nWATCHDOG_USEC=60000000")
+}
+
+// extendTimeout postpones the start or stop timeout, and systemd's watchdog, until d from now. It does not
+// shorten a timeout that ends later.
+func extendTimeout(d time.Duration) {
+	processDeadline.extend(d)
+	notify(extensionMessage(d))
+}
+
+func extensionMessage(d time.Duration) string {
+	return fmt.Sprint("EXTEND_TIMEOUT_USEC=", d.Microseconds())
+}
 
 // enqueue queues a message and returns immediately. It drops a watchdog keepalive while earlier
 // messages are still pending.
@@ -114,6 +124,7 @@ func newWatchdogFunc(log *slog.Logger) (beat func()) {
 	return func() {
 		if interval > 0 && clock.Now().Sub(last) >= interval/3 {
 			last = clock.Now()
+			processDeadline.onKeepalive()
 			notify(watchdogMessage)
 		}
 	}

@@ -39,10 +39,10 @@ type hookRunner interface {
 }
 
 // awaitShutdown returns when begun is closed or ctx is done. A node may first wait for a starting
-// voter. That wait is shorter than the stop timeout, and awaitShutdown then extends the timeout through
-// send, so that the wait takes no time from the hooks.
-func awaitShutdown(ctx context.Context, begun <-chan struct{}, send func(state string)) {
-	extender := newTimeoutExtender(send)
+// voter. That wait is shorter than the stop timeout, and awaitShutdown then extends the timeout,
+// so that the wait takes no time from the hooks.
+func awaitShutdown(ctx context.Context, begun <-chan struct{}, extend func(time.Duration)) {
+	extender := newTimeoutExtender(extend)
 	select {
 	case <-begun:
 		extender.Advance()
@@ -50,15 +50,15 @@ func awaitShutdown(ctx context.Context, begun <-chan struct{}, send func(state s
 	}
 }
 
-// superviseStop extends the stop timeout through send while hooks are running, until ctx is done. It logs the hook
+// superviseStop extends the stop timeout while hooks are running, until ctx is done. It logs the hook
 // that has been running longest, once that delays the stop.
 //
 // Expendable hooks are cut short after protocol.ExpendableStopTimeout. systemd may queue the jobs of
 // other units behind the daemon's stop, so a script that runs systemctl would wait for its whole timeout of an
 // hour. One from before the stop is cut short sooner, and has its own time, so that the hooks behind it get their
 // turn. superviseStop returns how long the other expendable hooks have run.
-func superviseStop(ctx context.Context, runner hookRunner, send func(state string), log *slog.Logger) time.Duration {
-	extender := newTimeoutExtender(send)
+func superviseStop(ctx context.Context, runner hookRunner, extend func(time.Duration), log *slog.Logger) time.Duration {
+	extender := newTimeoutExtender(extend)
 	began := time.Now()
 	var expendableTime time.Duration
 	var logged hooks.Program
@@ -95,19 +95,19 @@ func superviseStop(ctx context.Context, runner hookRunner, send func(state strin
 // progress. There is no timer, so that a daemon that is stuck is still killed. A timeoutExtender is
 // not safe for concurrent use.
 type timeoutExtender struct {
-	send func(state string)
-	last time.Time // of the last extension or, before the first one, of the creation
+	extend func(time.Duration)
+	last   time.Time // of the last extension or, before the first one, of the creation
 }
 
-func newTimeoutExtender(send func(state string)) *timeoutExtender {
-	return &timeoutExtender{send: send, last: time.Now()}
+func newTimeoutExtender(extend func(time.Duration)) *timeoutExtender {
+	return &timeoutExtender{extend: extend, last: time.Now()}
 }
 
 // Advance implements fence.Progress.
 func (e *timeoutExtender) Advance() {
 	if time.Since(e.last) >= stopExtensionInterval {
 		e.last = time.Now()
-		e.send(extensionMessage(stopExtension))
+		e.extend(stopExtension)
 	}
 }
 

@@ -2,7 +2,6 @@ package daemon
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"strings"
 	"testing"
@@ -12,7 +11,6 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/hooks"
 	"github.com/quorate/quorate/internal/protocol"
-	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 // A fakeRunner runs its hooks one after another, beginning at start.
@@ -78,9 +76,9 @@ func TestSuperviseStop(t *testing.T) {
 			defer cancel()
 			killAfter := stuckTimeout
 			var log strings.Builder
-			expendableTime := superviseStop(ctx, r, func(state string) {
+			expendableTime := superviseStop(ctx, r, func(by time.Duration) {
 				if elapsed := time.Since(r.start); elapsed < killAfter {
-					killAfter = max(killAfter, elapsed+extensionIn(state))
+					killAfter = max(killAfter, elapsed+by)
 				}
 			}, slog.New(slog.NewTextHandler(&log, nil)))
 			if (r.end - tt.wantEnd).Abs() > hookPollInterval {
@@ -106,9 +104,9 @@ func TestTimeoutExtender(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var killAt time.Time
 		messages := 0
-		e := newTimeoutExtender(func(state string) {
+		e := newTimeoutExtender(func(by time.Duration) {
 			messages++
-			killAt = time.Now().Add(parseExtension(t, state))
+			killAt = time.Now().Add(by)
 		})
 		time.Sleep(time.Hour)
 		killAt = time.Now().Add(100 * time.Millisecond)
@@ -126,13 +124,6 @@ func TestTimeoutExtender(t *testing.T) {
 	})
 }
 
-func parseExtension(t *testing.T, state string) time.Duration {
-	t.Helper()
-	var micros int64
-	must.Get(fmt.Sscanf(state, "EXTEND_TIMEOUT_USEC=%d", &micros))(t)
-	return time.Duration(micros) * time.Microsecond
-}
-
 // A wait for a starting voter must leave the shutdown its whole timeout, and an ordinary stop must
 // not change the timeout.
 func TestAwaitShutdown(t *testing.T) {
@@ -142,8 +133,8 @@ func TestAwaitShutdown(t *testing.T) {
 			begun := make(chan struct{})
 			time.AfterFunc(wait, func() { close(begun) })
 			var extendedTo time.Duration
-			awaitShutdown(t.Context(), begun, func(state string) {
-				extendedTo = time.Since(start) + parseExtension(t, state)
+			awaitShutdown(t.Context(), begun, func(by time.Duration) {
+				extendedTo = time.Since(start) + by
 			})
 			if took := time.Since(start); took != wait || extendedTo != want {
 				t.Errorf("awaitShutdown returned after %v and extended the timeout to %v, want %v and %v",
