@@ -8,7 +8,7 @@ import (
 )
 
 func TestReferenceIsCurrent(t *testing.T) {
-	checkGenerated(t, "../../docs/configuration-reference.md", Reference())
+	checkGenerated(t, "../../docs/configuration-reference.md", referencePage())
 }
 
 // keyFacts is what the reference says about a key in the line above its table.
@@ -27,7 +27,7 @@ var (
 func readReference(t *testing.T) map[string]keyFacts {
 	t.Helper()
 	facts := map[string]keyFacts{}
-	for _, text := range regexp.MustCompile(`(?m)^###? `).Split(Reference(), -1)[1:] {
+	for _, text := range regexp.MustCompile(`(?m)^###? `).Split(referencePage(), -1)[1:] {
 		heading, _, _ := strings.Cut(text, "\n")
 		var sectionPath string // empty for the top level, whose headings are plain text
 		if strings.HasPrefix(heading, "`") {
@@ -94,7 +94,7 @@ func TestReferenceDescribesEveryKey(t *testing.T) {
 
 // TestReferenceTablesAreNarrow checks that the tables fit a screen.
 func TestReferenceTablesAreNarrow(t *testing.T) {
-	for line := range strings.Lines(Reference()) {
+	for line := range strings.Lines(referencePage()) {
 		if got := strings.Count(line, " | ") + 1; got > 4 {
 			t.Errorf("the row %q has %d columns, want at most 4", line, got)
 		}

@@ -50,8 +50,8 @@ var (
 	scopeApply   = keyScope{"cluster-wide, apply", "Cluster-wide keys"}
 )
 
-// Reference returns the manual's reference page of all configuration keys, in Markdown.
-func Reference() string {
+// referencePage returns the manual's reference page of all configuration keys, in Markdown.
+func referencePage() string {
 	var b strings.Builder
 	b.WriteString(strings.ReplaceAll(referenceHeader, "~", "`"))
 	for _, s := range allSections() {
