@@ -30,9 +30,12 @@ var mismatchTexts = map[finding.ID]struct{ message, advice string }{
 		"renew the expired certificate; if none has expired, check the clocks"},
 }
 
-// findMismatch looks for peers that this node rejects or is rejected by, a problem that never
-// resolves by itself. If no peer is healthy, this node suspects itself first if it has no state, or if
-// several peers disagree with it. In a formed cluster, only unreachable members are considered.
+// findMismatch reports peers that this node rejects or is rejected by, for example because of
+// another key. Such a problem never resolves by itself. In a formed cluster, only unreachable
+// members are considered.
+//
+// The finding must say which side is wrong. It blames the peers, unless this node gets along with
+// none of them, and either is new or disagrees with several.
 func findMismatch(s nodestatus.Status) (f Finding, found bool) {
 	var id finding.ID
 	isNew := s.ClusterID == "" && !AwaitsQuorum(s)
@@ -194,8 +197,9 @@ func noQuorumFinding(s nodestatus.Status) Finding {
 	return f
 }
 
-// asCutOff completes the finding about the loss of quorum on a node to which no host responds. addresses are
-// those of the other voters.
+// asCutOff rewrites the finding f, about the loss of quorum, for a node to which no host responds
+// at all. The fault is then more likely on this node than on all others. addresses are those of the
+// other voters.
 func asCutOff(s nodestatus.Status, f Finding, addresses []string) Finding {
 	suspects := "its own cable, interface and network"
 	if link := s.NodeInterface; link != nil && link.Carrier && isAlone(s) {

@@ -42,8 +42,10 @@ var settingIDs = []finding.ID{
 	finding.SourceNAT, finding.WrongInterface,
 }
 
-// hasClearLoss reports whether the path to m loses packets beyond doubt. Renewals in flight count as lost
-// for a moment, which can just reach the threshold of the warning. A peer reports only a warning that lasts.
+// hasClearLoss reports whether the path to m loses enough packets for the forecast to take it into
+// account. Renewals in flight count as lost for a moment, which can just reach the threshold of the
+// warning, so this takes twice that threshold. A peer's own report needs no such margin, because a
+// peer reports only a warning that lasts.
 func hasClearLoss(m nodestatus.MemberStatus) bool {
 	return m.Alive && m.Link != nil && max(m.Link.LossIn, m.Link.LossOut) >= 2*lossWarningThreshold
 }

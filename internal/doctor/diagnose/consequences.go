@@ -40,8 +40,8 @@ func findLinks(all []Finding) (links []link) {
 	return append(links, findRepetitions(all, links)...)
 }
 
-// causesOf returns the candidates that explain the effect. Of those that differ only in their group, it returns
-// the first.
+// causesOf returns the candidates that explain the effect. One fault can have a finding for each of
+// many groups, and only the first of those is returned.
 func (e explanation) causesOf(effect *Finding, candidates []*Finding) (causes []*Finding) {
 	for _, c := range candidates {
 		isAlike := func(o *Finding) bool { return byCondition(*o) == byCondition(*c) }
@@ -52,8 +52,9 @@ func (e explanation) causesOf(effect *Finding, candidates []*Finding) (causes []
 	return causes
 }
 
-// findRepetitions returns links from the finding about a host's fault for one group to the same finding for
-// the other groups. It skips the findings that the known links explain.
+// findRepetitions keeps the fault of one host from being listed once for each group. It returns
+// links from the first such finding to the others, which are then shown below it. It skips the
+// findings that the known links explain.
 func findRepetitions(all []Finding, known []link) []link {
 	return linkToFirst(all, known, func(f *Finding) (mergeKey, bool) {
 		k := byCondition(*f)
@@ -84,8 +85,9 @@ func linkToFirst(all []Finding, known []link, keyOf func(*Finding) (mergeKey, bo
 	return links
 }
 
-// severeEnough returns the links whose cause looks at least as severe as its effect, so that the root causes
-// always justify the verdict. shown maps a severity to the one that the reader sees.
+// severeEnough drops the links whose cause looks less severe than its effect. Text for humans shows
+// only the root causes, and a warning must not hide the outage that decides the verdict. shown maps
+// a severity to the one that the reader sees.
 func severeEnough(links []link, shown func(finding.Severity) finding.Severity) []link {
 	return slicesx.Filter(links, func(l link) bool { return shown(l.cause.Severity) >= shown(l.effect.Severity) })
 }
@@ -143,8 +145,10 @@ func listConsequences(links []link) {
 	}
 }
 
-// addQuorumConsequence says below the only root cause, if that costs a vote, that the forecast therefore
-// has no failover. No finding of its own says so. all must be sorted.
+// addQuorumConsequence tells the operator that a host's fault has also ended failover, because the
+// cluster now needs every remaining vote. Only the forecast shows that, and no finding does. The
+// line is added if the fault is the only root cause, and so is certainly the reason. all must be
+// sorted.
 func addQuorumConsequence(s nodestatus.Status, all []Finding) {
 	v, found := slicesx.Find(s.VIPs, func(v nodestatus.VIPStatus) bool {
 		return v.IsServed() && v.Forecast != nil && v.Forecast.IfFails.Code == nodestatus.CodeQuorumLost

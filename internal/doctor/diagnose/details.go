@@ -58,8 +58,12 @@ func reportedReason(v *nodestatus.VIPStatus) nodestatus.Code {
 	return v.FailingCode
 }
 
-// ineligibilityNote returns the note for the groups for which this node reports the reason. If their causes
-// differ, the note's fields describe one that the loss of nodeInterface, which may be nil, does not explain.
+// ineligibilityNote returns the note that tells the peers why this node is ineligible for the
+// groups, all for the same reason.
+//
+// The note can name only one interface that is down. It prefers one that is neither nodeInterface,
+// which may be nil, nor a VLAN on it, because the peers would otherwise blame everything on the
+// loss of the node's own interface.
 func ineligibilityNote(
 	nodeInterface *nodestatus.InterfaceStatus, reason nodestatus.Code, groups []*nodestatus.VIPStatus,
 ) nodestatus.ReportedFinding {

@@ -59,8 +59,9 @@ func standbyAdvice(v *nodestatus.VIPStatus) string {
 	return catalog[finding.Standby].advice
 }
 
-// outageIfStopped describes the served groups that go down if their owner is stopped, and that match. It
-// returns "" if there are none.
+// outageIfStopped says which served groups would go down if their owner were stopped, or returns ""
+// if none would. It considers only the groups for which match is true, and describes only the first
+// owner that it finds.
 func outageIfStopped(s nodestatus.Status, match func(*nodestatus.VIPStatus) bool) string {
 	var first *nodestatus.VIPStatus
 	var groups []string
@@ -104,8 +105,8 @@ func forecastWaitReason(s nodestatus.Status) string {
 	return harmIfStopped(s, isUnintended)
 }
 
-// harmIfStopped describes the first matching group that moves from a healthy owner to a node with a failing
-// health check if that owner is stopped. It returns "" if there is none.
+// harmIfStopped warns that stopping a healthy owner would move a group to a node whose health check
+// fails. It describes the first such group for which match is true, or returns "" if there is none.
 func harmIfStopped(s nodestatus.Status, match func(*nodestatus.VIPStatus) bool) string {
 	for i := range s.VIPs {
 		v := &s.VIPs[i]
@@ -117,9 +118,9 @@ func harmIfStopped(s nodestatus.Status, match func(*nodestatus.VIPStatus) bool) 
 	return ""
 }
 
-// checkStandbys passes the served groups that have a healthy successor, if the probes have found that node
-// sound. It reports those whose successor is unhealthy, and must run after all other findings
-// about nodes have been added.
+// checkStandbys adds doctor's verdict on the successor of each served group. An unhealthy successor
+// is a finding. A healthy one passes only if the probes have found nothing wrong with that node, so
+// checkStandbys must run after all other findings about nodes have been added.
 func (e *evaluator) checkStandbys(st nodestatus.Status) {
 	sound := e.soundNodes()
 	var ready, awaitingRole, unhealthy []string

@@ -111,7 +111,8 @@ func groupProblemFinding(s nodestatus.Status, v *nodestatus.VIPStatus) Finding {
 	return newFinding(finding.Group, severity, v.Problem, advice).withCode(v.ProblemCode).about(s.Node)
 }
 
-// withFault names the node in the finding for a group's problem, if that is a fault of the node.
+// withFault rewords the finding for a group's problem, if the problem is a fault of the node and
+// not of the group. The finding then says which node is ineligible.
 func withFault(problem Finding, v *nodestatus.VIPStatus) Finding {
 	if isFaultCode(problem.Code) {
 		problem.scope.failing = problem.Code

@@ -97,8 +97,8 @@ func downGroupsOf(s nodestatus.Status, m nodestatus.MemberStatus) (names []strin
 	return names
 }
 
-// withDownGroups names the groups of m that are down in a finding about m, which takes the place of their
-// findings in the text.
+// withDownGroups adds the groups of m that are down to the message of f, a finding about m. The
+// text for humans shows f in place of the findings about those groups, and must still name them.
 func withDownGroups(s nodestatus.Status, m nodestatus.MemberStatus, f Finding) Finding {
 	if down := downGroupsOf(s, m); len(down) > 0 {
 		f.Message += "; the VIPs of " + humanize.JoinTruncated(down) + " are down"

@@ -69,8 +69,9 @@ func (e *evaluator) migrationPeers(f *Finding) (peers []*doctor.ForeignRouter) {
 	return peers
 }
 
-// rewordInMigration names the router outside the cluster in a finding that is expected. lowerInMigration sets
-// the severity of those that keep their ID.
+// rewordInMigration rewrites a finding that is expected during a migration from keepalived, so that
+// it names the router outside the cluster. That a group is held by that router becomes a note with
+// another ID. The other findings keep their ID, and lowerInMigration lowers their severity.
 func (e *evaluator) rewordInMigration(f Finding) Finding {
 	peers := e.migrationPeers(&f)
 	if len(peers) == 0 {

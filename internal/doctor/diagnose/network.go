@@ -132,7 +132,8 @@ func cutVoterFindings(s nodestatus.Status) []Finding {
 	return []Finding{f}
 }
 
-// isMakingContact reports whether m lacks contacts, which is normal because it has just started or joined.
+// isMakingContact reports whether m has just started or joined, and has not reached all voters yet.
+// The missing contacts are then no fault.
 func isMakingContact(m nodestatus.MemberStatus) bool {
 	lacksContact := m.Indirect || m.UnableCode == nodestatus.CodeNoMajority ||
 		m.Alive && len(m.CutVoters)+len(m.UnreachableVoters) > 0

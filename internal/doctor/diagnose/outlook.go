@@ -8,8 +8,10 @@ import (
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
-// If the forecast is healthy, doctor does not say that a failover would break because of a fault that the forecast
-// has evaluated, or that is confined to a spare node: one that is neither an owner nor a successor.
+// A fault does not always break a failover, and doctor must not say so if the forecast knows
+// better. A healthy forecast overrules a finding in two cases. Either the forecast has taken the
+// fault into account, or the fault is confined to a spare node, which is neither an owner nor a
+// successor.
 
 // takeoverIDs are the findings that matter to a failover only if their node gets the group. Any other fault may
 // also cost the node its vote.
@@ -52,8 +54,10 @@ func outlookOf(st nodestatus.Status, links []link) outlook {
 	return o
 }
 
-// followLinks marks the effects of the forecast's inputs, and then the probes that have found the same fault on
-// a host. The forecast does not know the other effects of such a probe.
+// followLinks marks the findings that describe a fault which the forecast has taken into account
+// under another name. First come the effects of such a fault. Then come the results of probes that
+// have found its cause on a host. The other effects of that cause stay unmarked, because the
+// forecast does not know them.
 func (o outlook) followLinks(links []link) {
 	for _, l := range links {
 		o.explained[l.effect] = o.explained[l.effect] || o.evaluates(l.cause)
@@ -86,8 +90,10 @@ func (o outlook) spareNodeOf(f *Finding) string {
 // needsVoteOf reports whether the cluster would not survive the loss of an owner without the node's vote.
 func (o outlook) needsVoteOf(node string) bool { return FaultTolerance(withFailed(o.voters, node)) < 1 }
 
-// linkSpareNodeFaults links the warnings about a fault of a spare node to the first of them. The failed tests of
-// its paths are one fault, and so are the findings with one ID. It skips those that the known links explain.
+// linkSpareNodeFaults keeps one fault of a spare node from filling the report with warnings. It
+// returns links from the first warning about the fault to the others. All failed tests of the
+// node's paths count as one fault, and so do its other findings that share an ID. It skips the
+// findings that the known links explain.
 func (o outlook) linkSpareNodeFaults(all []Finding, known []link) []link {
 	return linkToFirst(all, known, func(f *Finding) (key mergeKey, ok bool) {
 		if f.Severity != finding.Warning || !o.isHealthy() || slices.Contains(twoOwnerIDs, f.ID) {
@@ -101,8 +107,9 @@ func (o outlook) linkSpareNodeFaults(all []Finding, known []link) []link {
 	})
 }
 
-// isUncertain reports whether there are broken findings, and the forecast has evaluated all of them without
-// being able to tell whether a failover works.
+// isUncertain reports whether doctor should say that it cannot tell. Some findings would break a
+// failover, but the forecast, which has taken each of them into account, predicts neither success
+// nor failure.
 func (o outlook) isUncertain(all []Finding) bool {
 	broken := 0
 	for i := range all {

@@ -25,7 +25,8 @@ func (e *evaluator) groupsWith(match func(Finding) bool) map[string]bool {
 	return out
 }
 
-// checkGroupsUp passes the groups that are served, unless something shows that clients get no reply.
+// checkGroupsUp adds an OK finding for the groups that are served. It leaves out a group whose
+// clients may get no reply anyway, for example because of a host setting or a missing route.
 func (e *evaluator) checkGroupsUp(st nodestatus.Status) {
 	affected := e.groupsWith(func(f Finding) bool {
 		return f.ID == finding.Group || f.formerID == finding.Group || f.Severity >= finding.Outage

@@ -37,8 +37,10 @@ func (e hostEvaluator) checkPreflight() {
 	}
 }
 
-// mergeHookPrograms relates the node's findings about hook programs to the one from the status, which knows
-// their effect on the forecast. It adds that finding if there is no other.
+// mergeHookPrograms keeps a hook program that cannot run from being reported twice. The probe's
+// findings have the details, but only the finding from the status knows which groups the node
+// loses. The former therefore get that information. If the probe has found nothing, the finding
+// from the status is added instead.
 func (e hostEvaluator) mergeHookPrograms() {
 	fromStatus, found := e.hookPrograms[e.Name]
 	if !found {

@@ -34,7 +34,8 @@ func sameNode(cause, effect *Finding) bool {
 // fromNode reports whether the cause is about the effect's node, or about the packets that it sends.
 func fromNode(cause, effect *Finding) bool { return cause.Node == effect.Node }
 
-// preventsFence excludes the warning about fence: lifetime, which is a setting and not a failure.
+// preventsFence reports whether the cause keeps the fence from working on the effect's node. If the
+// effect is only a warning, it is about fence: lifetime, which is a setting and has no cause.
 func preventsFence(cause, effect *Finding) bool {
 	return effect.Severity != finding.Warning && sameNode(cause, effect)
 }
@@ -59,12 +60,13 @@ func isAmongPeers(cause, effect *Finding) bool {
 	return cause.To == "" && slices.Contains(effect.scope.peers, cause.Node)
 }
 
-// isDiskOfPeer is like isAmongPeers for a cause that is a failed disk.
+// isDiskOfPeer reports whether the cause is a failed disk on one of the effect's peers.
 func isDiskOfPeer(cause, effect *Finding) bool {
 	return cause.scope.failing == nodestatus.CodeDiskFailed && isAmongPeers(cause, effect)
 }
 
-// isStandbyOfGroup is like isAmongPeers for a cause that affects only some groups.
+// isStandbyOfGroup reports whether the cause disables a standby of the effect's group. The cause
+// must be about one of the effect's peers, and affect that very group.
 func isStandbyOfGroup(cause, effect *Finding) bool {
 	if !isAmongPeers(cause, effect) || len(effect.Groups) == 0 {
 		return false
@@ -98,8 +100,9 @@ func hasSamePaths(cause, effect *Finding) bool {
 	return len(paths) > 0 && !slices.ContainsFunc(paths, isOther)
 }
 
-// isAtEndOfPath reports whether the effect is that a node at the end of one of the cause's paths loses packets or
-// contact. A node that cannot vote because of its disk has no culprit.
+// isAtEndOfPath reports whether bad paths explain why a node loses packets or contact. That node
+// must be at one end of a path that the cause lists. A node that cannot vote because of its disk is
+// not explained by any path.
 func isAtEndOfPath(cause, effect *Finding) bool {
 	if effect.ID == finding.NodeUnable && effect.scope.culprit == "" {
 		return false

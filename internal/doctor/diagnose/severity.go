@@ -22,9 +22,12 @@ func adjustSeverities(all []Finding, rules ...severityRule) {
 	}
 }
 
-// raiseCauses gives a warning the severity of its worst effect, so that it can be shown in place of that effect.
-// The fault of a host is raised only to Broken, because an outage has a finding that names the VIPs. Packet loss
-// is raised to an outage too, because the timeouts that it causes would point to a filter.
+// raiseCauses makes a cause as severe as its worst effect, because only then can it be shown in
+// place of that effect. It applies to warnings about a host's fault or about packet loss.
+//
+// A host's fault rises at most to Broken, so that an outage keeps its own finding, which names the
+// VIPs. Packet loss can rise to Outage, because the findings about the resulting timeouts would
+// wrongly point to a firewall.
 func raiseCauses(links []link) severityRule {
 	effects := map[*Finding][]*Finding{}
 	for _, l := range links {

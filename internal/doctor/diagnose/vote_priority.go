@@ -52,8 +52,10 @@ func demotedMembers(s nodestatus.Status) (names []string) {
 	return names
 }
 
-// isPassingVotesOn reports whether a free vote is likely to be on its way from a demoted node to one
-// of several candidates. That is routine, and must not make all of them unready at once.
+// isPassingVotesOn reports whether a missing voter is just part of a routine change. In a large
+// cluster with vote priorities, a node gives up its vote before it is shut down, and one of several
+// candidates gets that vote a moment later. Those candidates must not all count as unready in the
+// meantime.
 func isPassingVotesOn(s nodestatus.Status) bool {
 	usesPriorities := false
 	candidates := 0

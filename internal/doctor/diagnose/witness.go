@@ -34,8 +34,9 @@ func isChangingWitness(s nodestatus.Status) bool {
 	return linkStateTo(s, s.Witness) == nodestatus.LinkOK && len(nodesWithOtherWitness(s)) > 0
 }
 
-// witnessChangeWaitReason is WaitReason while isChangingWitness is true. It waives only what depends on the
-// vote of the witness.
+// witnessChangeWaitReason replaces WaitReason while the witness is being replaced. The cluster
+// tolerates no failure until the other nodes have reloaded, so waiting for that would never end.
+// All conditions that do not depend on the witness's vote still apply.
 func witnessChangeWaitReason(s nodestatus.Status) string {
 	hosts := slices.DeleteFunc(slices.Clone(s.Members), isWitness)
 	if m, found := slicesx.Find(hosts, func(m nodestatus.MemberStatus) bool { return m.Voter && !m.Alive }); found {

@@ -32,7 +32,7 @@ func (a *openAllowance) openTime(owner fsm.InstanceID) time.Duration {
 	return a.openTimes[owner]
 }
 
-// grace returns the result of Controller.maxGrace.
+// grace returns the longest grace period that any node has reported; see Controller.maxGrace.
 func (a *openAllowance) grace() time.Duration {
 	a.compute()
 	return a.maxGrace

@@ -40,18 +40,22 @@ func (c *Controller) hasMissedElection() bool {
 	})
 }
 
-// canRelyOnCampaign reports whether a voter would replace its leader promptly. A witness campaigns late
-// or never. The last leader that this node knows may have been elected again, and does not replace itself.
+// canRelyOnCampaign reports whether this node can leave the next election to another voter. That
+// voter must be reachable and not stopping. It must not be a witness, which campaigns late or
+// never. Nor may it be the last leader that this node knows, which may have been elected again and
+// would not replace itself.
 func (c *Controller) canRelyOnCampaign(id fsm.InstanceID) bool {
 	s := c.shared
 	return id != s.Leader.ID && s.ReceivesFrom(id) && !s.IsWitness(id) && !s.Peer(id).Health.Stopping
 }
 
-// isRetryHopeless reports whether this node has already campaigned against the leader, and every majority
-// includes a voter whose entries this node lacks and cannot fetch. Each retry would only make the voters
-// store another term.
+// isRetryHopeless reports whether another campaign against the same leader would certainly fail. A
+// voter refuses a candidate that lacks some of its entries. If this node cannot fetch those
+// entries, and has no majority without such a voter, each retry only makes the voters store another
+// term.
 //
-// The first campaign is always made, because this node may have stored those entries without applying them.
+// The first campaign is always made. Renewals show only which entries are applied, and this node
+// may have stored more.
 func (c *Controller) isRetryHopeless() bool {
 	s := c.shared
 	wouldVote := func(id fsm.InstanceID) bool {

@@ -26,10 +26,10 @@ type stalledLeader struct {
 	replaced bool             // this node has started or requested an election in that term
 }
 
-// maybeAskForLeader asks a voter to take over from a leader that this node has lost together with the
-// first network, because the leader has no second one. The leader would hand over too, but only after
-// 1.5 leases, and cannot learn until then that this node's groups must move. The node asks only once,
-// so that it cannot undo a later handover.
+// maybeAskForLeader asks for a new leader if this node has lost the first network, and with it a
+// leader that has no second one. That leader cannot learn that this node's groups must move, and
+// would hand over by itself only after 1.5 leases. This node therefore asks a voter that reaches
+// both of them to campaign. It asks only once, so that it cannot undo a later handover.
 func (c *Controller) maybeAskForLeader() {
 	s := c.shared
 	if !s.FirstNetwork.CutOff {
@@ -47,9 +47,11 @@ func (c *Controller) maybeAskForLeader() {
 	}
 }
 
-// successorOnFirstNetwork returns a voter that is ahead on the first network, if this node, the leader, is
-// cut off from that network and is losing contact with an owner whose Raft log lags. That owner may have no
-// second network. The failure detector needs a whole lease, so betterConnectedVoter would react too late.
+// successorOnFirstNetwork returns the voter that should take over after this node, the leader, has
+// lost the first network. An owner that has only that network can then no longer receive log
+// entries from this node. The sign is an owner that falls silent while its log lags.
+// betterConnectedVoter would find a successor too, but only after the failure detector has waited
+// for a whole lease.
 func (c *Controller) successorOnFirstNetwork() (fsm.Node, bool) {
 	s := c.shared
 	if !s.FirstNetwork.CutOff || !feature.HandoverByContact.In(s.State.Level) {
@@ -66,16 +68,18 @@ func (c *Controller) successorOnFirstNetwork() (fsm.Node, bool) {
 	return c.findSuccessor(c.shared.IsCaughtUp, isAhead)
 }
 
-// maybeReplaceCutOffLeader starts or requests an election, once per term, if the leader has given up a
-// group because it is cut off, and no new assignment arrives. That happens if each network passes only
-// one direction between two nodes: they then exchange datagrams, but cannot connect.
+// maybeReplaceCutOffLeader replaces a leader that has given up a group, but fails to reassign it.
+// That happens if each of two networks passes only one direction between two nodes. Their datagrams
+// still arrive, so the leader looks alive, but they cannot open a connection for Raft. This node
+// then starts or requests an election, once per term.
 func (c *Controller) maybeReplaceCutOffLeader() {
 	s := c.shared
 	if c.stalled.term != s.Leader.Term {
 		c.stalled = stalledLeader{term: s.Leader.Term}
 	}
 	slot := slices.Index(s.VoterLog.Last.Voters, s.Self.ID)
-	// The log of a node that cannot write stands still under every leader.
+	// If this node's own disk has failed, it sees no new assignment under any leader, so a missing
+	// one proves nothing.
 	canJudge := s.DiskErr == nil && !s.FirstNetwork.CutOff && !s.Stopping
 	if slot < 0 || s.IsWitness(s.Self.ID) || !canJudge || !c.leaderOwnsCutOffGroup() {
 		c.stalled.since = 0

@@ -16,12 +16,13 @@ import (
 
 // An ownerFailure records that a node lost a group, or never brought it up.
 type ownerFailure struct {
-	// count is the number of times that the node did not keep the group for failureResetLeases. It is
-	// zero for a node that had served for longer when it was lost.
+	// count is how often the node has failed with the group within failureResetLeases of getting
+	// it. It is zero if the node had served for longer when it was lost.
 	count int
 	last  election.Instant
 	epoch uint64 // the assignment under which the node last failed
-	// lost means that the node had brought the group up under that assignment, or became unreachable.
+	// lost is false only if the node stayed reachable, and never brought the group up under that
+	// assignment.
 	lost bool
 }
 
@@ -30,7 +31,8 @@ type ownerFailure struct {
 // back repeatedly.
 const failureResetLeases = 10
 
-// failureBackoff is how long a node must have been reachable after a counted failure.
+// failureBackoff is how long a node must have been reachable again before placement stops avoiding
+// it. The time doubles with ownerFailure.count.
 var failureBackoff = pace.Backoff{First: 2 * time.Second, Max: 512 * time.Second}
 
 // recordFailure records a failure of the group's previous owner, if that is the reason for the new

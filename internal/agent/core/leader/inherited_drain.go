@@ -12,8 +12,9 @@ import (
 // the event history, before it adds the successor to Raft. Until then the successor has no state
 // and cannot own a group, and a new leader comes to the same conclusion.
 
-// lacksInheritedDrain reports whether n replaced a node that auto_rejoin removed while it was
-// drained, and has been neither drained nor undrained since it joined.
+// lacksInheritedDrain reports whether the leader must still drain the new node n. That is so if n
+// replaces a drained node that auto_rejoin has removed. If an operator has drained or undrained n
+// since it joined, that decision stands.
 func lacksInheritedDrain(st *fsm.State, n fsm.Node) bool {
 	joined := lastEvent(st.Events, func(e *fsm.Event) bool {
 		return e.Node == n.ID && (e.Kind == fsm.EventJoined || changesDrain(e))

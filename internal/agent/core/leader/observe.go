@@ -36,8 +36,8 @@ func (c *Controller) Observe() *placement.Inputs {
 	return in
 }
 
-// twoProbesTime returns an upper bound for the time in which a stranded host with the given lease
-// sends two probes, including the delay of a shared witness's report.
+// twoProbesTime returns how long it can take until two probes of a stranded host are seen here,
+// given the host's lease. It includes the delay with which a shared witness reports them.
 func twoProbesTime(lease time.Duration) time.Duration { return 4*lease + 3*time.Second }
 
 // isSeenElsewhere reports whether other voters have recently received from a node, well after its last
@@ -60,7 +60,8 @@ func (c *Controller) isSeenElsewhere(id fsm.InstanceID) bool {
 // Few renewals pass to a shared witness, so loss on that path can go unnoticed.
 const lastingCut = 10 * time.Second
 
-// isRecentlyCut reports whether a reachable node is cut from a reachable voter, but not yet for lastingCut.
+// isRecentlyCut reports whether a cut between the node and a voter is so new that packet loss could
+// explain it. Each of the two has then received from the other within lastingCut.
 func (c *Controller) isRecentlyCut(id fsm.InstanceID) bool {
 	s := c.shared
 	return slices.ContainsFunc(s.CutVoters(s.Now, id), func(voter fsm.InstanceID) bool {

@@ -22,7 +22,8 @@ const decisionBurst = 4
 type decisionPacer struct {
 	limiter pace.Limiter[election.Instant]
 	dueAt   election.Instant // when the postponed decision is due; zero if there is none
-	// The nodes that the last decision could treat as lost, if decisions are being charged.
+	// The nodes that were lost at the time of the last decision. It is recorded only while the rate
+	// limit applies.
 	lost []fsm.InstanceID
 }
 

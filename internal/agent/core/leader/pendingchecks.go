@@ -25,7 +25,9 @@ type firstResultWatch struct {
 	levelIndex uint64                      // a node that has applied this index knows that version
 }
 
-// trackFormatVersion must be called before a decision.
+// trackFormatVersion records the log index at which this node first saw the current format version.
+// A node that has not applied that index may still report in the earlier format. It must be called
+// before each decision.
 func (w *firstResultWatch) trackFormatVersion(st *fsm.State) {
 	if w.level != st.Level {
 		w.level = st.Level
@@ -45,8 +47,9 @@ func (c *Controller) trackFirstResults(in *placement.Inputs) {
 // pendingGroups returns the groups for which a possible owner has yet to report a first result.
 func (c *Controller) pendingGroups(in *placement.Inputs) (groups map[string]bool) {
 	for id, n := range in.Nodes {
-		// A new cluster starts at a format version without the mark. Until then, only the result of a
-		// first assignment can be protected, by doubting every report that would influence it.
+		// A new cluster starts at a format version in which a node cannot mark a result as pending.
+		// A missing result then looks like a failure. For a group's first assignment, the leader
+		// therefore treats every failure and every weight as possibly pending.
 		canMark := feature.CheckTrends.In(c.firstResults.level) && n.Applied >= c.firstResults.levelIndex
 		for group, r := range n.Reports {
 			mayBePending := !canMark && in.IsNew(group) && (r.Unfit == election.UnfitCheckFailed || r.Adjust != 0)

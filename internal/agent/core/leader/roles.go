@@ -10,8 +10,9 @@ import (
 	"github.com/quorate/quorate/internal/util/mapsx"
 )
 
-// hasOtherRole reports whether placement must assume that the sender of s lacks the role that the
-// group follows. applied is the log index on which the sender based s.
+// hasOtherRole reports whether a node lacks the role that a group follows, such as that of the
+// primary database. s is the node's report, which it made at the log index applied. In an older
+// report, another failure can hide the role, and the node then counts as lacking it.
 func (c *Controller) hasOtherRole(s election.GroupState, applied uint64) bool {
 	if s.Unfit == election.UnfitRoleCheckFailed {
 		return true

@@ -17,7 +17,8 @@ import (
 // cut by a lease. The leader therefore gives up such a group only after a new round trip to the next
 // owner. Without one, it withholds its renewals, and the other host takes over as the leader.
 
-// trackContact starts a round trip when a decision first needs one.
+// trackContact records whether a decision waits for a new round trip to the next owner. When the
+// wait begins, it sends a renewal at once to start that round trip.
 func (c *Controller) trackContact(needed bool) {
 	switch {
 	case !needed:
@@ -28,8 +29,9 @@ func (c *Controller) trackContact(needed bool) {
 	}
 }
 
-// hasConfirmedContact reports whether the peer p has received from this node since the round trip
-// began, or would begin.
+// hasConfirmedContact reports whether the round trip to the peer p is complete: p has reported a
+// datagram that it received from this node after the wait began. If no wait has begun yet, it would
+// begin now.
 func (c *Controller) hasConfirmedContact(p *core.Peer) bool {
 	return p.ReportedAt.Add(-p.SinceLastFromUs) >= cmp.Or(c.contactNeededSince, c.shared.Now)
 }
@@ -37,8 +39,9 @@ func (c *Controller) hasConfirmedContact(p *core.Peer) bool {
 // AwaitsContact reports whether a move may be waiting for a peer's next renewal.
 func (c *Controller) AwaitsContact() bool { return c.contactNeededSince != 0 }
 
-// confirmContact completes that round trip at once if s, the leader's state of one of its groups, is the
-// first to show that the leader cannot serve the group.
+// confirmContact runs on a follower, and answers a round trip that the leader may be waiting for. s
+// is a report from the node from. If it is the leader's first report that it cannot serve one of
+// its own groups, this node sends a renewal at once.
 func (c *Controller) confirmContact(from fsm.InstanceID, s election.GroupState) {
 	if s.Unfit.MayServe() || from != c.shared.Leader.ID || c.shared.GroupOwner(s.Group) != from {
 		return

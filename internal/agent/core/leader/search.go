@@ -100,8 +100,9 @@ func (s *leaderSearch) Tick() {
 	s.shared.Emit(core.RequestCampaign{Node: fsm.Node{ID: id, Name: id.Short()}})
 }
 
-// searchDelayDivisor is the ratio of the time without a leader to the pause between two requests.
-// The number of campaigns then grows only with the logarithm of that time.
+// searchDelayDivisor slows the search down: the pause between two requests is the time without a
+// leader, divided by this number. The number of campaigns thus grows only with the logarithm of
+// that time.
 const searchDelayDivisor = 16
 
 // retryDelay returns the pause between a request that caused no election, for example because a firewall

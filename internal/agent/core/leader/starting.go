@@ -8,8 +8,9 @@ import (
 // This file has the leader's rules for an owner that must run a before_active hook. That owner
 // enforces the timeouts of its hooks itself, and reports when the hook has failed.
 
-// recordHookDelay restarts an owner's timeout for bringing up a group if s, its report, says that it
-// waits for a hook or for the end of its backoff after one has failed.
+// recordHookDelay gives an owner more time to bring up a group while its hooks are the reason for
+// the delay. It restarts the timeout whenever the owner's report s says that it waits for a hook,
+// or for the end of the backoff after a failed one.
 func (c *Controller) recordHookDelay(from fsm.InstanceID, s election.GroupState) {
 	if !s.IsDelayedByHooks() {
 		return
@@ -19,9 +20,10 @@ func (c *Controller) recordHookDelay(from fsm.InstanceID, s election.GroupState)
 	}
 }
 
-// isStartingUndisturbed reports whether a group's before_active hook is running on an owner that need
-// not give the group up. No health check or preference may move the group meanwhile, because a
-// health check may well fail while the service starts.
+// isStartingUndisturbed reports whether a group must stay where it is because its service is
+// starting. That is so while the before_active hook runs on an owner that is reachable and not
+// drained. A health check may well fail during the start, so neither a health check nor a
+// preference may move the group.
 func (c *Controller) isStartingUndisturbed(group string, o *openProgress) bool {
 	if o.delayedAt == 0 { // the common case: the group has never waited for a hook
 		return false

@@ -48,8 +48,9 @@ func (m *membership) clusterView() votes.Cluster {
 	return votes.Cluster{Level: m.shared.State.Level, Nodes: view}
 }
 
-// hasNoChoice reports whether all nodes have the same priority, and as many vote as can. That is
-// the usual state, in which a tick need not examine each node.
+// hasNoChoice reports whether there is certainly no vote to move. That is so if no node has a vote
+// priority, and the cluster has as many voters as it can have. In this usual state, a tick need not
+// examine each node.
 func (m *membership) hasNoChoice() bool {
 	st := m.shared.State
 	return len(st.VotePriorities) == 0 && m.enrolledVoters() >= min(len(st.Nodes), election.MaxVoters)

@@ -91,8 +91,10 @@ func (c *Controller) isLowered(report election.GroupState, group string) bool {
 	return int(report.Adjust) < min(c.weightWatch.fullSums[group], election.MaxAdjust)
 }
 
-// hasFullWeights reports whether g has several possible owners, and each has its greatest sum of weights. A role
-// check passes on one node, and during a change of roles also on an owner that has not counted enough failures yet.
+// hasFullWeights reports whether all weighted health checks of g pass on all of its possible owners
+// at once. That shows that none of them selects a role, because such a health check passes on only
+// one node. It takes at least two owners to show that, and settled results: during a change of
+// roles, the health check still passes on the old owner until it has failed often enough.
 func (c *Controller) hasFullWeights(g *fsm.Group) bool {
 	owners := c.possibleOwners(g)
 	for _, id := range owners {
@@ -114,8 +116,9 @@ func (c *Controller) loweredNodes(g *fsm.Group) (ids []fsm.InstanceID) {
 	return ids
 }
 
-// HasWeightedFault reports whether a node has had less than the greatest sum of weights for at least d, although
-// the group has once had full weights everywhere.
+// HasWeightedFault reports whether a weighted health check has been failing on a node for at least
+// d, and is known to indicate a fault. That is known if the group has once had full weights on all
+// nodes, which rules out a health check that selects a role.
 func (c *Controller) HasWeightedFault(now election.Instant, id fsm.InstanceID, group string, d time.Duration) bool {
 	since, wasLowered := c.weightWatch.loweredSince[eligibilityKey{id, group}]
 	return wasLowered && now.Sub(since) >= d && c.isLowered(c.LastReport(id, group).GroupState, group)

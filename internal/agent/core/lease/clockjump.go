@@ -34,11 +34,13 @@ type jumpMeter struct {
 // A clockWindow summarizes the datagrams that arrived from a peer within one lease.
 type clockWindow struct {
 	start election.Instant // zero if the window is unused
-	// lead is the most by which a renewal's stamp was ahead of this node's clock. The drift margin
-	// is added to that clock, so that drift alone never raises the lead.
+	// lead is how far the peer's clock was ahead of this node's, according to the fastest renewal
+	// in the window. The permitted drift is added to this node's clock first, so that drift alone
+	// never raises the lead.
 	lead time.Duration
-	// rise is the total by which renewals exceeded the lead of all windows before they arrived. It
-	// is a sum because the renewals that were queued during a pause each show only a part of it.
+	// rise is how far the lead has grown during this window, beyond that of all earlier renewals.
+	// It adds up the steps, because each of the renewals that were queued during a pause shows only
+	// a part of the pause.
 	rise      time.Duration
 	roundTrip time.Duration // the longest time that the peer took to confirm a renewal
 }
@@ -62,8 +64,9 @@ func (m *jumpMeter) recordRenewal(now election.Instant, stamp election.Timestamp
 	return rise > 0
 }
 
-// riseTo returns by how much lead exceeds that of every window. It returns zero until the meter is
-// ready, because the peer's first renewals may all be late.
+// riseTo returns by how much the lead of a new renewal exceeds the highest lead so far. A peer's
+// first renewals may all be late, and the first prompt one would then look like a jump. The result
+// is therefore zero until the meter has seen enough renewals.
 func (m *jumpMeter) riseTo(lead time.Duration) time.Duration {
 	if !m.ready {
 		return 0
@@ -97,8 +100,8 @@ func (m *jumpMeter) jump(now election.Instant, lease time.Duration) time.Duratio
 	return max(0, rise-roundTrip)
 }
 
-// hasFallenBehind reports whether the peer's newest renewals show less of a lead than all earlier
-// ones, by more than the given margin. That is how this node sees a pause of the peer's clock.
+// hasFallenBehind reports whether the peer's clock seems to have stood still. After such a pause,
+// the lead in the newest window is lower than in the window before, by more than margin.
 func (m *jumpMeter) hasFallenBehind(margin time.Duration) bool {
 	return m.windows[1].start != 0 && m.windows[1].lead-m.windows[0].lead > margin
 }
@@ -112,8 +115,8 @@ type ClockJump struct {
 	Lost time.Duration
 }
 
-// minClockJump returns the smallest jump that has an effect. A pause that is followed by a failover
-// is about three times as long, or more.
+// minClockJump returns the smallest jump that this node reacts to. That leaves a wide margin: the
+// other nodes replace a paused owner only after a pause that is about three times as long.
 func (m *Manager) minClockJump() time.Duration { return m.shared.Lease / 4 }
 
 // minJumpGrowth returns by how much a reported jump must grow to be reported again. Later renewals
@@ -160,9 +163,9 @@ func (m *Manager) agreedClockJump() time.Duration {
 	})
 }
 
-// SmallestClockJump returns the jump that the clocks of all peers show whose renewals have arrived
-// within the last renewal interval. It explains a pause to operators even if no majority confirms
-// it, and must not affect a lease.
+// SmallestClockJump returns how long this node has probably been paused, for display only. Every
+// peer that has sent a renewal within the last renewal interval shows a jump of at least that size.
+// Those peers need not be a majority, so the result must not affect a lease.
 func (m *Manager) SmallestClockJump() (smallest time.Duration) {
 	found := false
 	for _, p := range m.retransmit.paths {
@@ -177,9 +180,9 @@ func (m *Manager) SmallestClockJump() (smallest time.Duration) {
 	return smallest
 }
 
-// showClockAfterPause schedules an extra renewal for a peer that returns from a silence in which its
-// clock stood still. Replies carry no stamp of their sender, so the peer would otherwise notice its
-// pause only at this node's next regular renewal.
+// showClockAfterPause schedules an extra renewal for a peer whose clock stood still while it was
+// silent. The peer can notice its own pause only from the stamps in renewals, because replies carry
+// none. Without the extra renewal, it would have to wait for this node's next regular one.
 func (m *Manager) showClockAfterPause(id fsm.InstanceID, p *peerPath) {
 	silence := m.shared.Since(p.meter.LastReceived())
 	minLag := max(m.minClockJump(), silence/2) // the clock must have missed most of the silence

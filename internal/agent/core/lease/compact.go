@@ -78,7 +78,8 @@ func (m *Manager) chooseRecipients(groups []election.GroupState, wantsLease bool
 		return func(n fsm.Node) bool { return slices.Contains(only, n.ID) }
 	}
 	withhold := m.withholdsFromWitness(groups)
-	// The peers that are skipped need no renewal, so their requests for one are void.
+	// This renewal goes to every peer that needs one. If another peer has reported a missed
+	// renewal, that report can be dropped too.
 	clear(m.retransmit.missedBy)
 	skipWitness := m.canSkipWitness(wantsLease)
 	if !skipWitness && !withhold {

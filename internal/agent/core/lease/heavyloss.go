@@ -10,8 +10,9 @@ const (
 	heavyLossEnds   = 0.15
 )
 
-// updateHeavyLoss decides whether this node reports heavy packet loss. It uses the measurements as of
-// the last contact with a majority, because heavy loss itself interrupts that contact.
+// updateHeavyLoss decides whether this node reports heavy packet loss. Heavy loss can itself
+// interrupt the contact with the voters, which must not end the report. The decision therefore uses
+// the measurements from the last time at which this node had contact with a majority.
 func (m *Manager) updateHeavyLoss() {
 	threshold := heavyLossBegins
 	if m.shared.HeavyLoss {

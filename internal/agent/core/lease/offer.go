@@ -29,7 +29,8 @@ type offerState struct {
 	dueSince election.Instant // since when there is a reason for an offer; zero if there is none
 	until    election.Instant // the end of the last offer
 	groups   map[string]bool  // the groups that have caused an offer
-	// This host has not led throughout, so the other host may know more than it last reported.
+	// This host has been a follower at some time since the last contact. The other host may then
+	// have more log entries than it last reported.
 	wasFollower bool
 }
 
@@ -68,8 +69,10 @@ func (m *Manager) updateOffer(groups []election.GroupState) {
 // for that host to look lost, and one to spare.
 const leaderOfferLeases = 3
 
-// offerDelay returns how long a reason for an offer must last. Simultaneous offers would cancel each
-// other, so the leader waits until an offer of the other host would have made that host look lost.
+// offerDelay returns how long this host waits before it makes an offer. Both hosts can have a
+// reason for one, and two offers at the same time would cancel each other. The follower therefore
+// goes first. The leader waits until an offer of the follower would have made the follower look
+// lost.
 func (m *Manager) offerDelay() time.Duration {
 	if m.shared.Leader.Self {
 		return leaderOfferLeases * m.shared.Lease
@@ -77,9 +80,11 @@ func (m *Manager) offerDelay() time.Duration {
 	return m.shared.Lease
 }
 
-// groupsToOffer returns the groups of this host that another host would serve better, and that have
-// caused no offer yet. It returns none if this host requests no lease, and so has nothing to lose by
-// withholding its renewals for good; see isStranded.
+// groupsToOffer returns the groups of this host that another host would serve better. It omits the
+// groups that have caused an offer already.
+//
+// A host that requests no lease at all makes no offer. It has nothing to lose, and so withholds its
+// renewals for good; see isStranded.
 func (m *Manager) groupsToOffer(groups []election.GroupState) (names []string) {
 	if !slices.ContainsFunc(groups, election.GroupState.RequestsLease) || !m.sharedWitnessReachesAnotherHost() {
 		return nil
@@ -95,9 +100,10 @@ func (m *Manager) groupsToOffer(groups []election.GroupState) (names []string) {
 	return names
 }
 
-// undeliveredGroups returns the groups that this leader has assigned to a host that lacks the assignment and
-// could take over, if they have caused no offer yet. Such a group stays there only if the leader cannot take
-// it back, for example because the leader is drained.
+// undeliveredGroups returns the groups whose assignment the cut has kept from their new owner. This
+// node, the leader, has committed the assignment with the witness, and the owner can get it only by
+// becoming the leader. Usually the leader takes such a group back instead, but it cannot if it is
+// drained, for example. The result omits the groups that have caused an offer already.
 func (m *Manager) undeliveredGroups() (names []string) {
 	s := m.shared
 	if m.witness.offer.wasFollower || !s.CanCatchUpFromWitness(s.Self.ID) {
@@ -120,9 +126,9 @@ func failsHealthCheck(g election.GroupState) bool {
 	return g.Phase == election.PhaseServing && isFailing && g.Checks.Trend != election.TrendUnsettled
 }
 
-// couldTakeOver reports whether a host is alive, and could win the witness's vote as far as its last
-// report shows. It cannot if this host, as the leader, has committed further entries that the witness
-// does not keep for it.
+// couldTakeOver reports whether another host could become the leader during an offer. The host must
+// be alive, and able to win the witness's vote. The witness refuses its vote if this leader has
+// committed entries that the host lacks and cannot fetch from the backlog.
 func (m *Manager) couldTakeOver(id fsm.InstanceID) bool {
 	s := m.shared
 	peer := s.Peer(id)
@@ -130,8 +136,9 @@ func (m *Manager) couldTakeOver(id fsm.InstanceID) bool {
 	return peer.Health.VoterReady && !lacksEntries && s.ReachesMajority(s.Now, id)
 }
 
-// wouldServeBetter reports whether, by its last report, a host is a better owner for the group of which
-// own is this host's state, and has not taken that group already.
+// wouldServeBetter reports whether it is worth offering a group to another host, according to that
+// host's last report. own is this host's state of the group. The result is false if the other host
+// has taken the group already.
 func (m *Manager) wouldServeBetter(id fsm.InstanceID, own election.GroupState) bool {
 	report := m.shared.Peer(id).Groups[own.Group]
 	def := m.shared.Group(own.Group)

@@ -205,8 +205,9 @@ func (m *Manager) planRetransmits() (due []fsm.InstanceID) {
 }
 
 // retransmitPace returns the time between two extra renewals to a peer, and how long to wait for a
-// reply before the first. Both follow the peer's usual reply time, so that a distant peer gets at
-// most two extra renewals per round trip, and none for a reply that is only half as slow again.
+// reply before sending the first. Both grow with the peer's usual reply time. A distant peer thus
+// gets at most two extra renewals per round trip, and a reply may take one and a half times as long
+// as usual before it causes any.
 func (m *Manager) retransmitPace(p *peerPath, isPolled bool) (interval, replyTimeout time.Duration) {
 	minInterval := max(m.shared.RenewInterval/maxRetransmits, time.Millisecond)
 	interval = max(minInterval, p.replyTime/2)
@@ -218,8 +219,9 @@ func (m *Manager) retransmitPace(p *peerPath, isPolled bool) (interval, replyTim
 	return interval, replyTimeout
 }
 
-// voterOverdue returns the silence after which a voter is reminded with an extra renewal. The
-// voter's renewal interval is unknown, so this is one and a half default intervals of its lease.
+// voterOverdue returns how long a voter may be silent before this node sends it an extra renewal.
+// This node knows the voter's lease, but not its renewal interval. It assumes the default, a
+// quarter of the lease, and waits for one and a half such intervals.
 func (m *Manager) voterOverdue(id fsm.InstanceID) time.Duration {
 	return m.shared.Detector.SilenceTimeout(id) * 3 / 8
 }
@@ -252,8 +254,9 @@ func (m *Manager) retransmitTime(id fsm.InstanceID, unconfirmed election.Instant
 	return at
 }
 
-// firstUnconfirmed returns the send time of the first lease request that no majority has confirmed,
-// or zero if this node requests no lease. If all are confirmed, that is the next regular renewal.
+// firstUnconfirmed returns the time from which this node waits for a majority to confirm a lease
+// request. That is when it sent the oldest request that is still unconfirmed. If all are confirmed,
+// it is when the next regular renewal is due. The result is zero if this node requests no lease.
 func (m *Manager) firstUnconfirmed() election.Instant {
 	since := m.retransmit.requestedSince
 	if since == 0 {

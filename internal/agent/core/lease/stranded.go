@@ -44,9 +44,10 @@ func (m *Manager) hasBeenStranded() bool {
 	return m.witness.strandedSince != 0 && m.shared.Since(m.witness.strandedSince) >= m.shared.Lease
 }
 
-// isStranded reports whether this host has no mutual contact with another host, and cannot serve:
-// either it receives nothing from the witness, or it is ineligible for the groups that it owns while
-// the witness reaches another host.
+// isStranded reports whether this host's renewals only keep another host from replacing it. That
+// requires a cut from all other hosts, and one of two conditions. Either this host receives nothing
+// from the witness, and so gets no lease. Or it is ineligible for the groups that it owns, and the
+// witness still reaches a host that could take them.
 func (m *Manager) isStranded(groups []election.GroupState) bool {
 	s := m.shared
 	if !m.isCutFromHosts() {
