@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
+	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -40,9 +42,9 @@ type campaigns struct {
 	diskHealth  func() diskhealth.Health
 	isWitness   func(raft.ServerID) bool
 
-	lastVote      atomic.Pointer[candidacy] // nil until this process has voted
-	lastAnnounced atomic.Pointer[candidacy] // nil until another voter has announced an election
-	termToReplace atomic.Uint64             // the argument of the last call of replaceLeader
+	lastVote       atomic.Pointer[candidacy] // nil until this process has voted
+	lastAnnounced  atomic.Pointer[candidacy] // nil until another voter has announced an election
+	termsToReplace termSet                   // the arguments of the calls of replaceLeader that wait for their reply
 }
 
 // anyTerm makes replaceLeader depose the leader of any term.
@@ -88,8 +90,9 @@ func (c *campaigns) replaceLeader(ctx context.Context, term uint64) error {
 	if r.State() == raft.Leader {
 		return nil
 	}
-	c.termToReplace.Store(term) // TimeoutNow has no field for the term
 	err := runWithContext(ctx, func() error {
+		c.termsToReplace.add(term) // TimeoutNow has no field for the term
+		defer c.termsToReplace.remove(term)
 		request := raft.TimeoutNowRequest{RPCHeader: c.local.header()}
 		return retryStaleConns(func() error {
 			return c.local.trans.TimeoutNow(c.local.id, c.local.addr, &request, new(raft.TimeoutNowResponse))
@@ -104,11 +107,14 @@ func (c *campaigns) replaceLeader(ctx context.Context, term uint64) error {
 // forceElection handles a TimeoutNow request. It runs in serialTransport.forward, so that no other
 // node's request can come between its checks and the election.
 func (c *campaigns) forceElection(ctx context.Context, r *raft.Raft, rpc raft.RPC) {
+	// The request may belong to any of the waiting calls. Each of them wants an election, so the one that
+	// would depose the most recent leader decides.
+	termToReplace := c.termsToReplace.highest()
 	// Reply first, because a slow disk can block the main loop for longer than the sender waits.
 	rpc.Respond(&raft.TimeoutNowResponse{}, nil)
 	c.loop.AwaitIdle(ctx)
 	leader := c.leaders.current(r)
-	isReplaced := !leader.ID.IsZero() && leader.Term > c.termToReplace.Load()
+	isReplaced := !leader.ID.IsZero() && leader.Term > termToReplace
 	if leader.Self || isReplaced || c.runningElection() != nil {
 		return
 	}
@@ -176,4 +182,34 @@ func (c *campaigns) updateElectionTimeout() {
 	if err := r.ReloadConfig(config); err != nil {
 		c.log.Warn("failed to change Raft's election timeout", "timeout", config.ElectionTimeout, "error", err)
 	}
+}
+
+// A termSet holds Raft terms, and may hold one several times. It is safe for concurrent use.
+type termSet struct {
+	mu    sync.Mutex
+	terms []uint64
+}
+
+func (s *termSet) add(term uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.terms = append(s.terms, term)
+}
+
+// remove removes one occurrence of a term that add has added.
+func (s *termSet) remove(term uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	i := slices.Index(s.terms, term)
+	s.terms = slices.Delete(s.terms, i, i+1)
+}
+
+// highest returns the highest term, or zero if there is none.
+func (s *termSet) highest() uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.terms) == 0 {
+		return 0
+	}
+	return slices.Max(s.terms)
 }

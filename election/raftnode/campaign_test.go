@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -218,6 +219,29 @@ func TestReplaceLeaderSparesSuccessor(t *testing.T) {
 		must.Do(t, l.hosts[1].Campaign(t.Context()))
 		time.Sleep(time.Second)
 		l.wantLeader(l.hosts[1], term+1)
+	})
+}
+
+// A late request to replace an earlier leader must not cancel a campaign that is still queued.
+func TestOutdatedRequestSparesConcurrentCampaign(t *testing.T) {
+	withLAN(t, 3, func(t *testing.T, l *lan) {
+		l.formOnDisks(250 * time.Millisecond)
+		term := l.hosts[0].Leader().Term
+		h := l.hosts[1]
+		var calls sync.WaitGroup
+		h.loop.RunExclusively(t.Context(), func() { // both requests wait meanwhile
+			for _, replaced := range []uint64{anyTerm, term - 1} {
+				calls.Go(func() {
+					if err := h.ReplaceLeader(t.Context(), replaced); err != nil {
+						t.Errorf("ReplaceLeader(%d) = %v, want nil", replaced, err)
+					}
+				})
+				time.Sleep(time.Millisecond)
+			}
+		})
+		calls.Wait()
+		time.Sleep(time.Second)
+		l.wantLeader(h, term+1)
 	})
 }
 
