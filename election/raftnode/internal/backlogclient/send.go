@@ -107,7 +107,10 @@ func (c *Client) prepareSnapshot(r *raft.Raft) error {
 	if r.CommitIndex() > c.cfg.Stores.SnapshotIndex() {
 		return nil
 	}
-	return r.Barrier(barrierTimeout).Error()
+	if err := r.Barrier(barrierTimeout).Error(); err != nil {
+		return fmt.Errorf("commit an entry after the snapshot: %w", err)
+	}
+	return nil
 }
 
 func (c *Client) sealNewestSnapshot() (backlog.Snapshot, error) {
