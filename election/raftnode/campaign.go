@@ -6,8 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
-	"slices"
-	"sync"
+	"strconv"
 	"sync/atomic"
 	"time"
 
@@ -42,9 +41,8 @@ type campaigns struct {
 	diskHealth  func() diskhealth.Health
 	isWitness   func(raft.ServerID) bool
 
-	lastVote       atomic.Pointer[candidacy] // nil until this process has voted
-	lastAnnounced  atomic.Pointer[candidacy] // nil until another voter has announced an election
-	termsToReplace termSet                   // the arguments of the calls of replaceLeader that wait for their reply
+	lastVote      atomic.Pointer[candidacy] // nil until this process has voted
+	lastAnnounced atomic.Pointer[candidacy] // nil until another voter has announced an election
 }
 
 // anyTerm makes replaceLeader depose the leader of any term.
@@ -90,31 +88,43 @@ func (c *campaigns) replaceLeader(ctx context.Context, term uint64) error {
 	if r.State() == raft.Leader {
 		return nil
 	}
-	err := runWithContext(ctx, func() error {
-		c.termsToReplace.add(term) // TimeoutNow has no field for the term
-		defer c.termsToReplace.remove(term)
-		request := raft.TimeoutNowRequest{RPCHeader: c.local.header()}
-		return retryStaleConns(func() error {
-			return c.local.trans.TimeoutNow(c.local.id, c.local.addr, &request, new(raft.TimeoutNowResponse))
-		})
-	})
-	if err != nil {
+	if err := runWithContext(ctx, func() error { return c.sendTimeoutNow(term) }); err != nil {
 		return fmt.Errorf("campaign: %w", err)
 	}
 	return nil
 }
 
+// sendTimeoutNow sends this node a request to replace the leader of the given term, or an earlier one.
+//
+// The term travels in the request, because several requests can be queued at once, and a request stays
+// queued after its sender has timed out. TimeoutNow has no field for a term, so the term takes the place
+// of the sender's address, which hashicorp/raft does not read in this request.
+func (c *campaigns) sendTimeoutNow(term uint64) error {
+	request := raft.TimeoutNowRequest{RPCHeader: c.local.header()}
+	request.Addr = strconv.AppendUint(nil, term, 10)
+	return retryStaleConns(func() error {
+		return c.local.trans.TimeoutNow(c.local.id, c.local.addr, &request, new(raft.TimeoutNowResponse))
+	})
+}
+
+// termToReplace returns the term that sendTimeoutNow has put into a request. For any other request it
+// returns zero, which deposes no leader.
+func termToReplace(request *raft.TimeoutNowRequest) uint64 {
+	term, err := strconv.ParseUint(string(request.Addr), 10, 64)
+	if err != nil {
+		return 0
+	}
+	return term
+}
+
 // forceElection handles a TimeoutNow request. It runs in serialTransport.forward, so that no other
 // node's request can come between its checks and the election.
-func (c *campaigns) forceElection(ctx context.Context, r *raft.Raft, rpc raft.RPC) {
-	// The request may belong to any of the waiting calls. Each of them wants an election, so the one that
-	// would depose the most recent leader decides.
-	termToReplace := c.termsToReplace.highest()
+func (c *campaigns) forceElection(ctx context.Context, r *raft.Raft, rpc raft.RPC, request *raft.TimeoutNowRequest) {
 	// Reply first, because a slow disk can block the main loop for longer than the sender waits.
 	rpc.Respond(&raft.TimeoutNowResponse{}, nil)
 	c.loop.AwaitIdle(ctx)
 	leader := c.leaders.current(r)
-	isReplaced := !leader.ID.IsZero() && leader.Term > termToReplace
+	isReplaced := !leader.ID.IsZero() && leader.Term > termToReplace(request)
 	if leader.Self || isReplaced || c.runningElection() != nil {
 		return
 	}
@@ -125,7 +135,7 @@ func (c *campaigns) forceElection(ctx context.Context, r *raft.Raft, rpc raft.RP
 	// The timeout may not allow for the disk of a shared witness yet, because an idle witness renews too
 	// rarely to count as alive. It is being polled now that the leader is silent.
 	c.updateElectionTimeout()
-	c.loop.send(ctx, rpc.Command)
+	c.loop.send(ctx, request)
 }
 
 // refusesPreVote reports whether this node must refuse a pre-vote without asking Raft.
@@ -182,34 +192,4 @@ func (c *campaigns) updateElectionTimeout() {
 	if err := r.ReloadConfig(config); err != nil {
 		c.log.Warn("failed to change Raft's election timeout", "timeout", config.ElectionTimeout, "error", err)
 	}
-}
-
-// A termSet holds Raft terms, and may hold one several times. It is safe for concurrent use.
-type termSet struct {
-	mu    sync.Mutex
-	terms []uint64
-}
-
-func (s *termSet) add(term uint64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.terms = append(s.terms, term)
-}
-
-// remove removes one occurrence of a term that add has added.
-func (s *termSet) remove(term uint64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	i := slices.Index(s.terms, term)
-	s.terms = slices.Delete(s.terms, i, i+1)
-}
-
-// highest returns the highest term, or zero if there is none.
-func (s *termSet) highest() uint64 {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if len(s.terms) == 0 {
-		return 0
-	}
-	return slices.Max(s.terms)
 }

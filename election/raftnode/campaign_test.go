@@ -245,6 +245,30 @@ func TestOutdatedRequestSparesConcurrentCampaign(t *testing.T) {
 	})
 }
 
+// A request that waits behind a slow disk for longer than its sender does still starts the election.
+func TestCampaignOutlivesItsSender(t *testing.T) {
+	withLAN(t, 3, func(t *testing.T, l *lan) {
+		l.formOnDisks(250 * time.Millisecond)
+		term := l.hosts[0].Leader().Term
+		h := l.hosts[1]
+		// Keep Raft's own timer from giving up the leader while its heartbeats wait too.
+		r := h.local.raft.Load()
+		config := r.ReloadableConfig()
+		config.HeartbeatTimeout, config.ElectionTimeout = time.Minute, time.Minute
+		if err := r.ReloadConfig(config); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(2 * time.Second)
+		h.loop.RunExclusively(t.Context(), func() {
+			if err := h.Campaign(t.Context()); err == nil {
+				t.Error("Campaign() = nil while no request is handled, want a timeout")
+			}
+		})
+		time.Sleep(100 * time.Millisecond)
+		l.wantLeader(h, term+1)
+	})
+}
+
 // The sync time is half of a transaction. One slow write does not change it, and three do.
 func TestSyncTimeIsMedianOfRecentWrites(t *testing.T) {
 	withLAN(t, 1, func(t *testing.T, l *lan) {

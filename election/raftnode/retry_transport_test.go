@@ -105,6 +105,10 @@ func (s *staleTransport) use() error {
 	return errors.New("broken pipe")
 }
 
+func (s *staleTransport) EncodePeer(_ raft.ServerID, addr raft.ServerAddress) []byte {
+	return []byte(addr)
+}
+
 func (s *staleTransport) RequestVote(
 	raft.ServerID, raft.ServerAddress, *raft.RequestVoteRequest, *raft.RequestVoteResponse,
 ) error {
@@ -133,7 +137,10 @@ func TestElectionOutlivesDeadConnections(t *testing.T) {
 		"pre-vote": func(p retryTransport) error {
 			return p.RequestPreVote("n2", "", &raft.RequestPreVoteRequest{}, &raft.RequestPreVoteResponse{})
 		},
-		"transfer": func(p retryTransport) error { return p.TimeoutNow("n2", "", nil, nil) },
+		"campaign": func(p retryTransport) error {
+			p.local.trans = p.voteTransport
+			return p.campaigns.sendTimeoutNow(anyTerm)
+		},
 	} {
 		n := newIdleNode(&DataDir{})
 		if err := ask(retrying(n, &staleTransport{dead: maxPool})); err != nil {
