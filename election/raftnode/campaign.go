@@ -54,8 +54,8 @@ const anyTerm = math.MaxUint64
 // ErrNotVoter if the node is not a voter or has no log.
 func (n *Node) Campaign(ctx context.Context) error { return n.ReplaceLeader(ctx, anyTerm) }
 
-// ReplaceLeader is like Campaign, but has no effect if this node follows a leader of a later term
-// than the given one. A request that was delayed thus does not depose the leader that it asks for.
+// ReplaceLeader is like Campaign, but replaces only a leader of the given term or an earlier one. If the
+// call is delayed and a new leader is elected in the meantime, that leader stays in place.
 func (n *Node) ReplaceLeader(ctx context.Context, term uint64) error {
 	return n.campaigns.replaceLeader(ctx, term)
 }
@@ -132,8 +132,9 @@ func (c *campaigns) forceElection(ctx context.Context, r *raft.Raft, rpc raft.RP
 	if r.State() == raft.Candidate {
 		c.terms.raise(ctx, r, r.CurrentTerm()+1)
 	}
-	// The timeout may not allow for the disk of a shared witness yet, because an idle witness renews too
-	// rarely to count as alive. It is being polled now that the leader is silent.
+	// The election timeout depends on the slowest disk among the live voters. An idle shared witness renews
+	// too rarely to count as alive, so its disk may have been left out. Now that the leader is silent, this
+	// node polls the witness, and the witness's disk counts.
 	c.updateElectionTimeout()
 	c.loop.send(ctx, request)
 }
@@ -167,8 +168,9 @@ func (c *campaigns) isCampaignDue() bool {
 	return from <= silence && silence < lease+election.CampaignStagger
 }
 
-// withholdsPreVote reports whether to suppress the pre-vote that Raft's own timer has started. An
-// election of this node is no reason for that: when the timer fires, Raft has given that election up.
+// withholdsPreVote reports whether to suppress a pre-vote that Raft's own timer has started, because another
+// node's election is running or a campaign is due. This node's own earlier election does not count: Raft has
+// abandoned it by the time the timer fires.
 func (c *campaigns) withholdsPreVote() bool { return c.otherElectionRuns() || c.isCampaignDue() }
 
 // ElectionTimeoutFor returns the least time for which a candidate waits for votes, given its lease and

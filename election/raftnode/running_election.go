@@ -75,8 +75,9 @@ type electionObserver struct {
 	campaigns *campaigns
 }
 
-// SetUint64 notices an election by its first write. A candidate that adopts another node's term
-// becomes a follower first.
+// SetUint64 detects that this node has started an election: Raft then stores a new term while it is a
+// candidate. Adopting another node's term does not match, because Raft becomes a follower before it stores
+// that term.
 func (s electionObserver) SetUint64(key []byte, value uint64) error {
 	if r := s.campaigns.local.raft.Load(); r != nil && string(key) == raftlog.KeyCurrentTerm && r.State() == raft.Candidate {
 		go s.campaigns.announceWhileVoting(value)

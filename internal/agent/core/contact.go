@@ -34,8 +34,8 @@ func (s *NodeState) HasMutualContact(id fsm.InstanceID) bool {
 	return s.Contact(s.Self.ID, id) == MutualContact
 }
 
-// AreCut reports whether renewals are known not to pass in both directions between two nodes. That takes
-// the reports of both, unless one of them is this node.
+// AreCut reports whether renewals between two nodes are known to be lost in at least one direction. To know
+// that, this node needs the reports of both nodes, unless it is one of them.
 func (s *NodeState) AreCut(now election.Instant, a, b fsm.InstanceID) bool {
 	fd := s.Detector
 	isKnown := a == s.Self.ID || b == s.Self.ID || s.ReceivesFromAt(now, a) && s.ReceivesFromAt(now, b)

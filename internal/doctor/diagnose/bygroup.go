@@ -1,7 +1,8 @@
 package diagnose
 
-// This file answers questions about each group, for programs that act on single groups. Findings does
-// not suit them: it merges the findings of many groups, and lists none for a host setting.
+// This file reports faults per group, for programs that act on single groups. Such programs cannot use the
+// function Findings: it merges similar findings of many groups, and its findings about host settings name no
+// groups.
 
 import (
 	"cmp"

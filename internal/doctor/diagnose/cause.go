@@ -164,7 +164,9 @@ func noQuorumFinding(s nodestatus.Status) Finding {
 	}
 	severity := finding.Outage
 	if slices.ContainsFunc(s.VIPs, func(v nodestatus.VIPStatus) bool { return v.Unconfirmed }) {
-		severity = finding.Unsafe // as for the group that is held without a quorum, which this finding must precede
+		// A group that is held without a quorum has an Unsafe finding. Use the same severity, so that the
+		// loss of the quorum is listed before that finding.
+		severity = finding.Unsafe
 	}
 	f := newFinding(finding.Quorum, severity,
 		"no quorum: this node cannot reach a majority of voters, so it cannot hold or move VIPs",

@@ -69,7 +69,8 @@ var explanations = []explanation{
 	{codes{codeOtherWitness}, codesOf(finding.Witness), anySubject},
 	{codes{codeOtherWitness}, append(codesOf(finding.NodeUnable), pathCodes...), concernsPeer},
 
-	// Measured loss explains the timeouts on its path, and a lost or lossy link what depends on that link.
+	// Packet loss explains the timeouts on the same path. A link that is down or lossy explains why its node
+	// lacks a LAN or a tracked interface.
 	{codesOf(finding.PacketLoss), append(codesOf(finding.TCP, finding.UDP, finding.RTT, finding.Witness),
 		nodestatus.CodeWitnessNotRegistered), hasSamePaths},
 	{codesOf(finding.PacketLoss), codesOf(finding.NodeSilent, finding.NodeUnable, finding.LANLoss), isAtEndOfPath},

@@ -98,7 +98,8 @@ func forecastWaitReason(s nodestatus.Status) string {
 		switch v := &s.VIPs[i]; {
 		case v.Forecast == nil || !isUnintended(v):
 		case v.Forecast.IfStopped.Code == nodestatus.CodeAddingVIPs, v.Forecast.IfStopped.Code == nodestatus.CodeStartHook:
-			// The next owner would bring up no VIP until it has probed the added ones, or may be unable to.
+			// Either VIPs were just added, and the next owner would have to probe them before it brings up
+			// any VIP, or the next owner may be unable to run the group's before_active hook.
 			return v.Name + ": " + v.Forecast.IfStopped.Reason
 		}
 	}

@@ -18,7 +18,8 @@ const outrankedAdvice = "if quorate should hold the VIP, stop the other router o
 // IsOutranked reports whether the group is not being held because a VRRP router outside the cluster
 // takes precedence.
 func IsOutranked(v nodestatus.VIPStatus) bool {
-	if v.VRRP == nil { // such a group can yield together with another
+	// A group without VRRP is outranked too if it must stay together with a VRRP group that has yielded.
+	if v.VRRP == nil {
 		return v.ProblemCode == nodestatus.CodeOutranked
 	}
 	return v.Problem != "" &&

@@ -12,8 +12,9 @@ import (
 	"github.com/quorate/quorate/internal/util/humanize"
 )
 
-// hostFindings returns findings for members that are down, impaired or unable to take over. It
-// skips the local node, whose problems are reported in detail elsewhere.
+// hostFindings returns findings for members that are down, impaired or unable to take over. For the local
+// node it reports only that the node is still making contact. The local node's other problems are reported
+// in detail elsewhere.
 func hostFindings(s nodestatus.Status) (out findingList) {
 	for _, m := range s.Members {
 		switch {

@@ -15,8 +15,8 @@ func IsWorkingVoter(m nodestatus.MemberStatus) bool {
 	return m.Voter && m.Alive && m.Ready && m.UnableReason == ""
 }
 
-// AreCut reports whether datagrams are known not to pass in both directions between two nodes, of which
-// at least one is a voter.
+// AreCut reports whether UDP between two nodes is known to fail in at least one direction. The status
+// records this only for pairs that include a voter.
 func AreCut(a, b nodestatus.MemberStatus) bool {
 	return slices.Contains(a.CutVoters, b.Name) || slices.Contains(b.CutVoters, a.Name)
 }

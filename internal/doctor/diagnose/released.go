@@ -10,8 +10,9 @@ import (
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
-// Releases up to format version 7 describe their problems only in sentences. During an upgrade, this
-// version still reads them from a daemon that has not been restarted, and from peers.
+// Releases up to format version 7 describe their problems only in sentences. This file calls them released
+// daemons. During an upgrade, this version still reads such sentences from a daemon that has not been
+// restarted, and from peers.
 
 // releasedProblems is PrimaryProblems for the status of a released daemon. The problems have no codes.
 func releasedProblems(s nodestatus.Status) (problems []nodestatus.Problem) {
@@ -40,8 +41,8 @@ func releasedProblemCode(v *nodestatus.VIPStatus) nodestatus.Code {
 	return ""
 }
 
-// releasedReport completes a finding that the named node, which runs a release, has reported. Such a
-// report has no subject, and its texts do not name the node.
+// releasedReport completes a finding that a released daemon on the named node has reported. Such a report
+// has no subject, and says "this node" or "this host" instead of the name.
 func releasedReport(node string, r nodestatus.ReportedFinding) nodestatus.ReportedFinding {
 	rename := strings.NewReplacer("this node", node, "this host", node)
 	r.Message = rename.Replace(r.Message)
@@ -52,7 +53,7 @@ func releasedReport(node string, r nodestatus.ReportedFinding) nodestatus.Report
 	return r
 }
 
-// probedProblems returns the problems in a node's reply to doctor. Those of a release have no codes.
+// probedProblems returns the problems in a node's reply to doctor. Those of a released daemon have no codes.
 func probedProblems(f *doctor.Facts) []nodestatus.Problem {
 	if len(f.ProblemDetails) > 0 {
 		return f.ProblemDetails

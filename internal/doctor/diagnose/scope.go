@@ -19,7 +19,7 @@ type scope struct {
 	lostGroups []string // the groups that the node cannot take over, for a finding without Groups
 	blocked    []string // the VIPs that a host setting makes unreachable
 
-	failing       nodestatus.Code // the kind of failure behind the findings "check", "unfit" and "node-unable"
+	failing       nodestatus.Code // the kind of failure that makes the node ineligible, unhealthy or unable to vote
 	downInterface string          // the interface that makes the node ineligible, if that is known
 }
 

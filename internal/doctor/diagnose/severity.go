@@ -72,7 +72,8 @@ func (e *evaluator) lowerInMigration(f *Finding) finding.Severity {
 	return f.Severity
 }
 
-// lowerHarmless makes a Broken finding a warning if a failover works despite it, and never one that could allow two owners.
+// lowerHarmless lowers a Broken finding to Warning if the forecast shows that a failover works despite the
+// finding. A finding that could allow two owners is never lowered.
 func (o outlook) lowerHarmless(f *Finding) finding.Severity {
 	if f.Severity == finding.Broken && !slices.Contains(twoOwnerIDs, f.ID) && o.worksDespite(f) {
 		return finding.Warning

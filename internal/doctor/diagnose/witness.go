@@ -50,8 +50,9 @@ func witnessChangeWaitReason(s nodestatus.Status) string {
 	return cmp.Or(memberWaitReason(s, hosts), hookWaitReason(s), forecastWaitReason(otherGroups))
 }
 
-// otherWitnessFindings reports that the nodes disagree about the witness, as they do while it is replaced. A
-// node that cannot register with its own witness reports that instead, and must not advise others to follow.
+// otherWitnessFindings reports that the nodes disagree about the witness, as they do while it is replaced.
+// It returns nothing if this node cannot register with its own witness. That failure has its own finding,
+// and this node must not advise the others to switch to a witness that may not work.
 func otherWitnessFindings(s nodestatus.Status) []Finding {
 	others := nodesWithOtherWitness(s)
 	if len(others) == 0 || s.Witness != "" && !isChangingWitness(s) {
@@ -97,7 +98,8 @@ func WitnessNeededReason(s nodestatus.Status, maxAge time.Duration) string {
 	return "the quorum needs the old witness while " + joinWithVerb(missing) + " unreachable or not ready"
 }
 
-// WitnessSwitchReason returns which running node has yet to switch to a new witness, or "" if none has.
+// WitnessSwitchReason returns a message that names a running node that has yet to switch to a new witness.
+// It returns "" if there is no such node.
 func WitnessSwitchReason(s nodestatus.Status) string {
 	m, found := slicesx.Find(s.Members, func(m nodestatus.MemberStatus) bool { return m.Alive && m.SwitchingWitness })
 	if !found {

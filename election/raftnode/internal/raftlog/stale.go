@@ -161,8 +161,9 @@ func (s *Stores) deleteStale() error {
 func (s *Stores) appendEntries(entries []*raft.Log) error {
 	s.stale.mu.Lock()
 	defer s.stale.mu.Unlock()
-	// Only a leader would append after the discarded entries, and this node cannot win an election
-	// with them unless a voter has lost its log.
+	// Refuse an entry whose predecessor was discarded, and exists only in hashicorp/raft's cached end of the
+	// log. Only a leader would append there, and a node with such a stale log can win an election only if
+	// another voter has lost its log.
 	if len(entries) > 0 && s.stale.isCachedOnly(entries[0].Index-1) {
 		return fmt.Errorf("append log entry %d: the entry before it conflicts with a snapshot", entries[0].Index)
 	}

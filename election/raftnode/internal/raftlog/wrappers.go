@@ -38,7 +38,9 @@ func (l *logStore) StoreLogs(entries []*raft.Log) error {
 }
 
 func (l *logStore) DeleteRange(first, last uint64) error {
-	// Compacting a log that is entirely stale could delete the entry that shows it to be stale.
+	// Delete nothing if all entries are stale, in which case LastIndex returns zero. After a restart, such a
+	// log is recognized by its entry at or just after the snapshot's index. If compaction deleted that
+	// entry, the rest would look valid.
 	if end, err := l.LastIndex(); err != nil || end == 0 {
 		return err
 	}

@@ -12,7 +12,7 @@ const openTimePerAddress = time.Millisecond
 
 // An openAllowance computes the time that owners get to bring up a group, beyond the usual timeout.
 // The parts that visit all groups or peers are rarely needed, so they are computed once, on first use.
-// An openAllowance is valid for one view.
+// They are never refreshed, so each call of Controller.Inputs creates a new openAllowance.
 type openAllowance struct {
 	controller *Controller
 	openTimes  map[fsm.InstanceID]time.Duration // nil until computed

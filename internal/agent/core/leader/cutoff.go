@@ -26,10 +26,10 @@ type stalledLeader struct {
 	replaced bool             // this node has started or requested an election in that term
 }
 
-// maybeAskForLeader asks for a new leader if this node has lost the first network, and with it a
-// leader that has no second one. That leader cannot learn that this node's groups must move, and
-// would hand over by itself only after 1.5 leases. This node therefore asks a voter that reaches
-// both of them to campaign. It asks only once, so that it cannot undo a later handover.
+// maybeAskForLeader acts on a follower that owns a group and has lost the first of its two networks. If the
+// leader has only that network, the two nodes are now out of contact. The leader cannot learn that this
+// node's groups must move, and would hand over by itself only after 1.5 leases. This node therefore asks a
+// voter that reaches both of them to campaign. It asks only once, so that it cannot undo a later handover.
 func (c *Controller) maybeAskForLeader() {
 	s := c.shared
 	if !s.FirstNetwork.CutOff {

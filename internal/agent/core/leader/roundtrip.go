@@ -8,14 +8,17 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 )
 
-// A shared witness never leads, and relays no entries while it has a leader. An assignment that only the
-// witness receives is therefore worse than none: the new owner can learn of it only by becoming the
-// leader, which takes an offer and needs the witness's backlog. Without one, nobody serves the group until
-// the cut ends.
+// In a cluster with a shared witness, the leader may become ineligible for a group that it owns, for example
+// because a cable was pulled. The same fault may have cut the leader off from the next owner, which still
+// looks reachable for up to a lease.
 //
-// The cable that made the leader ineligible may also have connected the hosts, and contact outlasts a
-// cut by a lease. The leader therefore gives up such a group only after a new round trip to the next
-// owner. Without one, it withholds its renewals, and the other host takes over as the leader.
+// An assignment would then reach only the witness, which never leads and relays no entries while it has a
+// leader. The new owner could learn of the assignment only by becoming the leader. That requires the old
+// leader to withhold its renewals (lease/offer.go), and the witness to keep a backlog. Without a backlog,
+// the group would stay down until the partition ends.
+//
+// The leader therefore reassigns the group only after a new round trip to the next owner. If that round trip
+// fails, the leader withholds its renewals, and the other host becomes the leader.
 
 // trackContact records whether a decision waits for a new round trip to the next owner. When the
 // wait begins, it sends a renewal at once to start that round trip.

@@ -28,8 +28,9 @@ type weightWatch struct {
 	loweredSince map[eligibilityKey]election.Instant
 }
 
-// WatchWeights is called on each tick. On the leader, it has the history record the groups whose weights have
-// been full everywhere for fullWeightsTime.
+// WatchWeights samples the weighted health checks, and is called on each tick. The leader records in the
+// history each group whose weighted checks have all passed on every possible owner for fullWeightsTime.
+// Every node tracks since when such a group's checks have been failing; see HasWeightedFault.
 func (c *Controller) WatchWeights() {
 	s := c.shared
 	w := &c.weightWatch

@@ -9,11 +9,11 @@ import (
 	"github.com/quorate/quorate/internal/eligibility"
 )
 
-// A host that is cut off from the other hosts beside a shared witness cannot give up a single group:
-// the witness relays no reports, so the other host can only find the whole host lost. A host that serves
-// only some of its groups, or fails a health check, therefore makes an offer. It withholds its renewals
-// from the witness for one probe interval, in which the other host takes the groups for which it is
-// eligible. The rest keep their assignments, and this host resumes them after the offer.
+// In a cluster with a shared witness, a host that is cut off from the other hosts cannot hand over just one
+// of its groups. The witness relays no reports, so the other host sees this host only as alive or as lost. A
+// host that serves only some of its groups, or fails a health check, therefore makes an offer. It withholds
+// its renewals from the witness for one probe interval, in which the other host takes the groups for which
+// it is eligible. The rest keep their assignments, and this host resumes them after the offer.
 //
 // The other host must lead and commit to take a group, and from then on the witness has entries that this
 // host lacks. A group can therefore come back during the cut only if the witness keeps a backlog.

@@ -176,7 +176,8 @@ func (m *Manager) NextRetransmitAt() election.Instant { return m.retransmit.dueA
 func (m *Manager) planRetransmits() (due []fsm.InstanceID) {
 	r := &m.retransmit
 	r.dueAt = 0
-	// A shared witness responds to each renewal that it needs to; see EchoRenewal.
+	// A shared witness never retransmits. The members poll it, and it answers with a renewal of its own; see
+	// EchoRenewal.
 	if !m.shared.State.Formed() || m.isPolled() {
 		return nil
 	}
