@@ -90,7 +90,10 @@ type commitNotifier struct {
 }
 
 func (c *commitNotices) notifier(id raft.ServerID) *commitNotifier {
-	notifier, _ := c.notifiers.LoadOrStore(id, &commitNotifier{retryNow: syncx.NewSignal()})
+	notifier, known := c.notifiers.Load(id)
+	if !known {
+		notifier, _ = c.notifiers.LoadOrStore(id, &commitNotifier{retryNow: syncx.NewSignal()})
+	}
 	return notifier.(*commitNotifier)
 }
 
