@@ -18,7 +18,7 @@ const (
 	notifyFastInterval = 5 * time.Millisecond
 )
 
-// commitNotices tells the followers which entries are committed.
+// commitNotices sends the commit index to the followers.
 type commitNotices struct {
 	local     *localServer
 	contacts  *contacts

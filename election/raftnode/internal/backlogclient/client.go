@@ -76,7 +76,7 @@ type Config struct {
 	OnChange func(State)
 }
 
-// A State says whether a host that lacks log entries could get them from the shared witness.
+// A State indicates whether a host that lacks log entries could get them from the shared witness.
 type State uint8
 
 // The states of the backlog.
@@ -104,7 +104,7 @@ func New(cfg Config) *Client {
 	return &Client{cfg: cfg, voteRefused: syncx.NewSignal(), snapshotWanted: syncx.NewSignal()}
 }
 
-// State returns what this node knows about the backlog.
+// State returns the last known state of the backlog.
 func (c *Client) State() State {
 	c.mu.Lock()
 	defer c.mu.Unlock()
