@@ -42,7 +42,7 @@ var internalPackages = []packageSpec{
 	{
 		path:        "internal/agent",
 		layer:       layerInternal,
-		peerImports: []string{"internal/agent/core", "internal/agent/core/node", "internal/util/redact"},
+		peerImports: []string{"internal/agent/core", "internal/agent/core/node"},
 		purpose:     "the event loop that drives the core and performs its effects",
 	},
 	{
@@ -147,7 +147,7 @@ var internalPackages = []packageSpec{
 		path:  "internal/cli/bugreport",
 		layer: layerInternal,
 		peerImports: []string{"internal/api", "internal/config", "internal/doctor", "internal/cli/render",
-			"internal/host/stale", "internal/admin", "internal/util/redact", "internal/termui", "internal/cli/timing"},
+			"internal/host/stale", "internal/admin", "internal/termui", "internal/cli/timing"},
 		purpose: "the support bundle of quorate debug",
 	},
 	{
@@ -378,11 +378,6 @@ var internalPackages = []packageSpec{
 		path:    "internal/termui",
 		layer:   layerInternal,
 		purpose: "tables, colours, word wrapping and escaping for terminals",
-	},
-	{
-		path:    "internal/util/redact",
-		layer:   layerInternal,
-		purpose: "removal of secrets from output, driven by struct tags",
 	},
 	{
 		path:        "internal/witness/raftvoter",

@@ -118,9 +118,15 @@ var ioPackages = []packageSpec{
 		purpose: "nftables tables that survive being saved, and are restored after any change",
 	},
 	{
-		path:    "internal/util/subprocess",
+		path:    "internal/util/redact",
 		layer:   layerIO,
-		purpose: "execution of operator-supplied programs in their own process group",
+		purpose: "removal of secrets from output, driven by struct tags",
+	},
+	{
+		path:        "internal/util/subprocess",
+		layer:       layerIO,
+		peerImports: []string{"internal/util/redact"},
+		purpose:     "execution of operator-supplied programs in their own process group",
 	},
 	{
 		path:    "internal/util/syncx",

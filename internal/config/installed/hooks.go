@@ -12,6 +12,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/util/redact"
 )
 
 // UsedBy returns doc with only the groups that the node may hold, and their health checks and hooks.
@@ -78,7 +79,7 @@ func (all HookPrograms) Unusable() (found *nodestatus.UnusableHooks) {
 			continue
 		}
 		if p := problems[0]; found == nil {
-			description := fmt.Sprintf("%s: %s: %s", program.key, program.name, p.Text)
+			description := fmt.Sprintf("%s: %s: %s", program.key, redact.Program(program.name), p.Text)
 			found = &nodestatus.UnusableHooks{Description: description, Hint: p.Hint, OnlyStartHooks: true}
 		}
 		found.Programs++

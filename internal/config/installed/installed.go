@@ -11,6 +11,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/unitfile"
+	"github.com/quorate/quorate/internal/util/redact"
 )
 
 // Missing returns a problem for each program, user or CA file that the health checks and hooks of
@@ -44,19 +45,23 @@ func (p *problemList) checkProgram(path string, argv []string, loadSandbox func(
 		return
 	}
 	info, err := os.Stat(argv[0])
+	name := redact.Program(argv[0])
 	switch {
 	case errors.Is(err, fs.ErrPermission) && loadSandbox().hiddenBy(argv[0]) == protectHome:
-		p.add(path, "cannot access the program: "+errorWithoutPath(err), argv[0],
+		p.add(path, "cannot access the program: "+errorWithoutPath(err), name,
 			"move it to /usr/local/bin, because the daemon's systemd sandbox hides /root and /home (ProtectHome)")
+	case errors.Is(err, fs.ErrNotExist) && name != argv[0]:
+		p.add(path, "no such program on this host", name,
+			"the path contains a space; if arguments follow it, separate them with commas")
 	case errors.Is(err, fs.ErrNotExist):
-		p.add(path, "no such program on this host", argv[0], "install it, or correct the path")
+		p.add(path, "no such program on this host", name, "install it, or correct the path")
 	case err != nil:
-		p.add(path, "cannot access the program: "+errorWithoutPath(err), argv[0],
+		p.add(path, "cannot access the program: "+errorWithoutPath(err), name,
 			"check the permissions of its directories, or run this command as the daemon's user")
 	case !info.Mode().IsRegular():
-		p.add(path, "is not a regular file", argv[0], "use the path of a program")
+		p.add(path, "is not a regular file", name, "use the path of a program")
 	case info.Mode().Perm()&0o111 == 0:
-		p.add(path, "is not executable", argv[0], "make it executable with chmod +x")
+		p.add(path, "is not executable", name, "make it executable with chmod +x")
 	}
 }
 

@@ -66,8 +66,12 @@ func (r *Redactor) redactField(f reflect.StructField, v reflect.Value) reflect.V
 		out.SetString(r.redactURL(v.String()))
 	case tag == "arguments" && v.Type() == reflect.TypeFor[[]string]():
 		words := slices.Clone(v.Interface().([]string))
-		for i := 1; i < len(words); i++ {
-			words[i] = r.Placeholder(words[i])
+		for i, word := range words {
+			if i == 0 {
+				words[i] = Program(word)
+			} else {
+				words[i] = r.Placeholder(word)
+			}
 		}
 		out.Set(reflect.ValueOf(words))
 	default: // replace the value with its zero value

@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+
+	"github.com/quorate/quorate/internal/util/redact"
 )
 
 // An account is the user that a program runs as.
@@ -62,6 +64,8 @@ func startError(j Job, err error) error {
 		advice = "it is not in the daemon's PATH; install it on this node, or use an absolute path"
 	case errors.Is(err, fs.ErrNotExist) && fileExists(j.Argv[0]):
 		advice = "the file exists, but its interpreter (the #! line) or dynamic loader does not; install that"
+	case errors.Is(err, fs.ErrNotExist) && redact.Program(j.Argv[0]) != j.Argv[0]:
+		advice = "the path contains a space; if arguments follow it, separate them with commas"
 	case errors.Is(err, fs.ErrNotExist):
 		advice = "it does not exist on this node; install it, or correct the path"
 	case errors.Is(err, syscall.EPERM) && j.User != "":
@@ -78,7 +82,7 @@ func startError(j Job, err error) error {
 	for inner := err; inner != nil; inner = errors.Unwrap(inner) {
 		cause = inner
 	}
-	name := strings.ToValidUTF8(j.Argv[0], "?")
+	name := strings.ToValidUTF8(redact.Program(j.Argv[0]), "?")
 	if advice == "" {
 		return fmt.Errorf("cannot run %s: %w", name, cause)
 	}
