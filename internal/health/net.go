@@ -9,11 +9,15 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptrace"
+	"net/textproto"
 	"net/url"
 	"os"
 	"regexp"
+	"sync/atomic"
 
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/util/redact"
 	"github.com/quorate/quorate/vipctl/kernel"
 )
 
@@ -44,7 +48,7 @@ func httpProbe(c fsm.HTTPCheck) (probe, error) {
 	}
 	target, err := url.Parse(c.URL)
 	if err != nil || !isHTTPURL(target) {
-		return nil, fmt.Errorf("url %q: want http://host/path or https://host/path", c.URL)
+		return nil, errors.New("invalid url: want http://host/path or https://host/path")
 	}
 	return func(ctx context.Context) error {
 		ctx, cancel := context.WithCancel(ctx)
@@ -84,9 +88,11 @@ func sendRequest(ctx context.Context, c fsm.HTTPCheck, target *url.URL) (*http.R
 		MaxResponseHeaderBytes: maxReadBytes,
 	}
 	defer transport.CloseIdleConnections()
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, target.String(), nil)
+	var hasResponded atomic.Bool
+	trace := &httptrace.ClientTrace{GotFirstResponseByte: func() { hasResponded.Store(true) }}
+	request, err := http.NewRequestWithContext(httptrace.WithClientTrace(ctx, trace), http.MethodGet, target.String(), nil)
 	if err != nil {
-		return nil, nil, err
+		return nil, nil, errors.New(redact.Quoted(err.Error()))
 	}
 	request.Host = c.Host // if empty, the URL's host is used
 	request.Header.Set("User-Agent", "quorate")
@@ -94,10 +100,35 @@ func sendRequest(ctx context.Context, c fsm.HTTPCheck, target *url.URL) (*http.R
 		request.SetBasicAuth(target.User.Username(), password)
 	}
 	response, err := transport.RoundTrip(request)
-	if err != nil {
-		return nil, nil, netError(ctx, err)
+	switch {
+	case err == nil:
+		return response, <-dialed, nil
+	case hasResponded.Load():
+		return nil, nil, responseError(ctx, err)
 	}
-	return response, <-dialed, nil
+	return nil, nil, netError(ctx, err)
+}
+
+// responseError is like netError for an error in reading a response, and omits the bytes that the error
+// quotes. A server can echo the request, including the secrets in its URL and its Authorization header.
+func responseError(ctx context.Context, err error) error {
+	err = netError(ctx, err)
+	if _, ok := errors.AsType[textproto.ProtocolError](err); ok { // shows the line without quotes
+		return errors.New("malformed HTTP header line")
+	}
+	if text := redact.Quoted(err.Error()); text != err.Error() {
+		return errors.New(text)
+	}
+	return err
+}
+
+// describeRedirect returns the target of a redirect for a message. It omits all but the scheme and the
+// host, because the rest usually repeats the request's path and query.
+func describeRedirect(location string) string {
+	if u, err := url.Parse(location); err == nil && isHTTPURL(u) {
+		return u.Scheme + "://" + u.Host + "/…"
+	}
+	return "another path"
 }
 
 // isHTTPURL reports whether u is an http or https URL with a host.
@@ -113,7 +144,8 @@ func checkResponse(ctx context.Context, c fsm.HTTPCheck, match *regexp.Regexp, r
 			want = fmt.Sprintf("%d to %d", c.StatusMin, c.StatusMax)
 		}
 		if to := r.Header.Get("Location"); to != "" {
-			return fmt.Errorf("status %d, want %s: the redirect to %s is not followed", r.StatusCode, want, to)
+			return fmt.Errorf("status %d, want %s: the redirect to %s is not followed", r.StatusCode, want,
+				describeRedirect(to))
 		}
 		return fmt.Errorf("status %d, want %s", r.StatusCode, want)
 	}
@@ -126,7 +158,7 @@ func checkResponse(ctx context.Context, c fsm.HTTPCheck, match *regexp.Regexp, r
 		err = ctx.Err() // a server may end the body in reaction to the check's timeout
 	}
 	if err != nil {
-		return fmt.Errorf("after %d bytes of the body: %w", len(body), netError(ctx, err))
+		return fmt.Errorf("after %d bytes of the body: %w", len(body), responseError(ctx, err))
 	}
 	if !matches {
 		return fmt.Errorf("the body does not match %q (read %d bytes)", c.Match, len(body))

@@ -135,7 +135,7 @@ func TestHTTP(t *testing.T) {
 			longTimeout,
 			"status 200, want 204",
 		},
-		"redirect":        {plain("/elsewhere", ""), longTimeout, "the redirect to /ok is not followed"},
+		"redirect":        {plain("/elsewhere", ""), longTimeout, "the redirect to another path is not followed"},
 		"redirect wanted": {fsm.HTTPCheck{URL: server.URL + "/elsewhere", StatusMin: 302, StatusMax: 302}, longTimeout, ""},
 		"no response":     {plain("/silent", ""), shortTimeout, "timed out"},
 		"endless":         {plain("/endless", "^begun x+$"), longTimeout, ""},
