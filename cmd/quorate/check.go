@@ -118,6 +118,11 @@ func printCheckFindings(cmd *cobra.Command, result preflight.Result) error {
 
 func printCheck(cmd *cobra.Command, result preflight.Result, disks timing.Disks, withPlan bool) error {
 	r := checkreport.New(result, disks)
+	if isJournal(cmd.OutOrStdout()) {
+		result = result.WithoutSecrets()
+		r = checkreport.New(result, disks)
+		r.Plan = nil // has the URLs of the health checks
+	}
 	err := printResult(cmd, r, func(p *termui.Page) {
 		for _, n := range r.Notes {
 			p.Printf("note: %s\n", n)
@@ -129,7 +134,7 @@ func printCheck(cmd *cobra.Command, result preflight.Result, disks timing.Disks,
 		case r.Valid:
 			p.Printf("valid: %s\n", r.File)
 		}
-		if withPlan && (r.OK || r.Valid) {
+		if withPlan && r.Plan != nil {
 			p.WriteString(r.Plan.Text())
 		}
 	})
@@ -138,6 +143,9 @@ func printCheck(cmd *cobra.Command, result preflight.Result, disks timing.Disks,
 		return err
 	case r.Valid:
 		return errNotANode
+	}
+	if isJournal(cmd.ErrOrStderr()) {
+		result = result.WithoutSecrets()
 	}
 	if !wantsJSON(cmd) {
 		err = printPage(cmd, cmd.ErrOrStderr(), func(p *termui.Page) { writeCheckErrors(p, result) })

@@ -4,7 +4,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"os"
 
+	"github.com/coreos/go-systemd/v22/journal"
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/internal/termui"
@@ -44,6 +46,19 @@ func printPage(cmd *cobra.Command, w io.Writer, render func(*termui.Page)) error
 // outputScreen returns the width and color settings for w, taking --color into account.
 func outputScreen(cmd *cobra.Command, w io.Writer) termui.Screen {
 	return termui.NewScreen(w, *cmd.Flag(colorFlagName).Value.(*termui.ColorMode))
+}
+
+// isJournal reports whether w is a standard stream that systemd has connected to the journal. The
+// daemon's unit runs `quorate check` and `quorate release`, and their output joins the daemon's log.
+func isJournal(w io.Writer) (yes bool) {
+	// An error means that JOURNAL_STREAM is malformed or the stream is closed.
+	switch termui.Raw(w) {
+	case os.Stdout:
+		yes, _ = journal.StdoutIsJournalStream()
+	case os.Stderr:
+		yes, _ = journal.StderrIsJournalStream()
+	}
+	return yes
 }
 
 // renderPage returns the text that render produces for the screen s.

@@ -10,6 +10,7 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"github.com/quorate/quorate/internal/config/yamlfile"
+	"github.com/quorate/quorate/internal/util/redact"
 )
 
 // This file implements lenient parsing. A value in a non-canonical form is accepted if it is
@@ -125,15 +126,24 @@ func pasteWarnings(c Config) (out []Problem) {
 			detect = yamlfile.FindPasteArtifact
 		}
 		if problem, cleaned := detect(n.Value); problem != "" && (cleaned != "" || !freeFormPath.MatchString(path)) {
-			hint := yamlfile.HintFillIn
-			if cleaned != "" {
-				hint = "use " + cleaned
-			}
-			out = append(out, Problem{Path: path, Text: problem, Value: n.Value, Hint: hint})
+			out = append(out, pasteWarning(path, problem, n.Value, cleaned))
 		}
 	}
 	walk(renderer{election: c.Election}.renderSection(topKeys, reflect.ValueOf(c)), "")
 	return out
+}
+
+// pasteWarning returns the warning for one value, given the results of yamlfile.FindPasteArtifact.
+// The daemon logs its warnings, so a value that can hold a secret is not quoted.
+func pasteWarning(path, problem, value, cleaned string) Problem {
+	p := Problem{Path: path, Text: problem, Value: value, Hint: "use " + cleaned}
+	if k := resolvePath(path).key; k == nil || k.canHoldSecret() {
+		p = Problem{Path: path, Text: redact.Quoted(problem), Hint: yamlfile.HintRetype}
+	}
+	if cleaned == "" {
+		p.Hint = yamlfile.HintFillIn
+	}
+	return p
 }
 
 // splitList returns the elements of a list that the user did not write as a YAML sequence, but as a

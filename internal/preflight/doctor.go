@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -133,7 +132,8 @@ func examineActive(cfg *config.Config) []Finding {
 	return slices.DeleteFunc(r.Findings, func(f Finding) bool { return !f.isAboutGroups() && f.ID != finding.Unknown })
 }
 
-// summarize converts findings to the form in which they leave the host.
+// summarize converts findings to the form in which they leave the host. The doctor's report goes into
+// support bundles, and to users who may not read the file.
 func summarize(all []Finding) (out doctor.Preflight) {
 	type kind struct {
 		id       finding.ID
@@ -150,7 +150,7 @@ func summarize(all []Finding) (out doctor.Preflight) {
 		if seen[k] > maxFindingsPerKind {
 			continue
 		}
-		converted := shortFinding(f.ID, f.Severity, withoutSecrets(f))
+		converted := shortFinding(f.ID, f.Severity, *config.RedactError(f.Detail))
 		if f.ID == finding.Program && strings.HasPrefix(f.Detail.Path, "checks.") {
 			converted.Code = doctor.CodeCheckProgram
 		}
@@ -177,34 +177,4 @@ func truncate(text string) string {
 		return text
 	}
 	return strings.ToValidUTF8(text[:maxTextSize], "") + "…"
-}
-
-var (
-	// nearSecret matches the key paths at or beside a password, a token, a URL or program arguments.
-	nearSecret = regexp.MustCompile(`^(?:witness|bgp|checks)\b|\b(?:hooks|vrrp)\b`)
-	// plainPath matches a key path into which no value has slipped, as in {password:secret}.
-	plainPath = regexp.MustCompile(`^[\w.\[\]-]+$`)
-)
-
-// withoutSecrets returns the details of f without the parts that may quote a secret from the file.
-// The doctor's report goes into support bundles, and to users who may not read the file.
-func withoutSecrets(f Finding) config.Error {
-	e := *f.Detail
-	switch f.ID {
-	case finding.ConfigWarning:
-		if nearSecret.MatchString(e.Path) {
-			e.Value = ""
-			e.Hint = ""
-		}
-	case finding.Config:
-		isReadError := e.File == ""
-		if !isReadError && (nearSecret.MatchString(e.Path) || !plainPath.MatchString(e.Path)) {
-			return config.Error{File: e.File, Line: e.Line, Column: e.Column, Text: "the file has an error"}
-		}
-		if e.Value != "" {
-			e.Value = ""
-			e.Hint = "" // may repeat the value
-		}
-	}
-	return e
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/internal/finding"
+	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 // A Finding is a finding about the configuration file, with its position in that file.
@@ -55,6 +56,18 @@ func (r *Result) addWarnings(id finding.ID, all ...*config.Error) {
 	for _, e := range all {
 		r.Findings = append(r.Findings, newFinding(id, e))
 	}
+}
+
+// WithoutSecrets returns r for a reader who may not see the file. It omits the notes, which quote
+// values in full.
+func (r Result) WithoutSecrets() Result {
+	r.Notes = nil
+	r.Findings = slicesx.Map(r.Findings, func(f Finding) Finding {
+		f.Detail = config.RedactError(f.Detail)
+		f.Message = f.Detail.Error()
+		return f
+	})
+	return r
 }
 
 func (r *Result) errorCount() (n int) {

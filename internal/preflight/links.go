@@ -19,8 +19,14 @@ import (
 )
 
 // Load reads the daemon's configuration file and validates it against this host. If only the
-// validation fails, it returns the configuration along with the error.
+// validation fails, it returns the configuration along with the error. The error has no secrets,
+// because the daemon logs it, shows it in the status, and sends it to the other nodes.
 func Load(file string) (*config.Config, error) {
+	cfg, err := loadAndValidate(file)
+	return cfg, config.WithoutSecrets(err)
+}
+
+func loadAndValidate(file string) (*config.Config, error) {
 	cfg, err := config.Load(file)
 	if err != nil {
 		return nil, err

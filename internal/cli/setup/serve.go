@@ -84,7 +84,7 @@ func (s *JoinServer) Serve(ctx context.Context, l net.Listener) error {
 	defer closeListener()
 	cfg, err := config.Load(s.ConfigFile)
 	if err != nil {
-		return err
+		return config.WithoutSecrets(err)
 	}
 	tlsCfg, err := joinTLSConfig(s.Token.ServerKey(), s.Token.ClientKey())
 	if err != nil {
@@ -184,7 +184,7 @@ func isAuthFailure(err error) bool {
 func (s *JoinServer) admit(ctx context.Context, req JoinRequest) (addr netip.AddrPort, none joinResponse, err error) {
 	files, err := LoadConfig(s.ConfigFile)
 	if err != nil {
-		return addr, none, err
+		return addr, none, config.WithoutSecrets(err) // the error is logged
 	}
 	cfg := files.Config
 	cluster := s.QueryCluster(ctx, cfg)

@@ -8,6 +8,7 @@ package values
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"net"
 	"net/netip"
@@ -15,6 +16,7 @@ import (
 	"path"
 	"path/filepath"
 	"regexp"
+	"regexp/syntax"
 	"slices"
 	"strconv"
 	"strings"
@@ -320,8 +322,9 @@ func CheckRegexp(s string) (text, hint string) {
 	if s == "" {
 		return "is empty, so it would match everything", "use a pattern that the content must match, or omit the key"
 	}
-	if _, err := regexp.Compile(s); err != nil {
-		return "must be a regular expression (RE2): " + strings.TrimPrefix(err.Error(), "error parsing regexp: "),
+	_, err := regexp.Compile(s)
+	if invalid, ok := errors.AsType[*syntax.Error](err); ok { // Compile returns no other kind of error
+		return fmt.Sprintf("must be a regular expression (RE2): %s: %q", invalid.Code, invalid.Expr),
 			`escape a literal ()[]{}.*+?|^$\ with a backslash, and put the expression in single quotes`
 	}
 	return "", ""

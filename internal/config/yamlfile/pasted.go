@@ -49,7 +49,7 @@ func FindPasteArtifact(s string) (problem, cleaned string) {
 		return "is enclosed in angle brackets, like a link in an email", inner
 	}
 	if p := placeholder.FindString(s); p != "" {
-		return "contains an unfilled placeholder, " + p, ""
+		return fmt.Sprintf("contains an unfilled placeholder, %q", p), ""
 	}
 	if inner := strings.Trim(s, "`"); inner != "" && strings.HasPrefix(s, "`") && strings.HasSuffix(s, "`") {
 		return "is enclosed in Markdown backticks", inner

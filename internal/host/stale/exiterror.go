@@ -36,7 +36,7 @@ func RecordExitError(cfg *config.Config, exitErr error) {
 		return
 	}
 	if all, ok := errors.AsType[config.Errors](exitErr); ok {
-		exitErr = all[0] // one line, without the excerpt of the file
+		exitErr = all[0] // one line
 	}
 	for _, path := range exitErrorPaths(cfg) {
 		_ = os.Remove(path)
