@@ -78,7 +78,7 @@ func (f archiveFile) contents() ([]byte, error) {
 	case []byte:
 		return v, err
 	case func(*termui.Page):
-		page := &termui.Page{Screen: termui.Screen{Width: 120}}
+		page := &termui.Page{} // no wrapping, because Scrub cannot find a secret that spans two lines
 		v(page)
 		return []byte(page.String()), err
 	}
@@ -100,7 +100,7 @@ func Gather(ctx context.Context, src Source) Report {
 		col.redactedConfig = redact.Copy(&col.redactor, *col.config)
 	}
 	if configErrs, ok := errors.AsType[config.Errors](col.configErr); ok {
-		for _, e := range configErrs { // error messages quote values, which may be secrets
+		for _, e := range configErrs { // earlier releases log and report these errors in full
 			col.redactor.Placeholder(e.Error())
 			col.redactor.Placeholder(e.Render(termui.Screen{}))
 		}
@@ -108,6 +108,7 @@ func Gather(ctx context.Context, src Source) Report {
 			src.ConfigFile, configErrs[0].Line)
 	}
 	col.status, col.statusErr = src.Client.Status(ctx)
+	col.status = col.status.WithoutOutput()
 	host, _ := os.Hostname()
 	r := Report{Node: cmp.Or(col.status.Node, col.redactedConfig.Node, host), CreatedAt: time.Now()}
 	parts := col.archiveFiles()
@@ -153,6 +154,7 @@ const readmeFormat = `Support bundle of node %s, created at %s by quorate %s.
 %s%s
 Passwords, program arguments, and the paths and queries of health check URLs are replaced with
 placeholders such as hidden01. Keys are never read. Host names and addresses are included.
+log.txt has the output of health checks and hooks, so read it if those programs can print a secret.
 `
 
 // addMissing records that a file is missing because of err, which reason describes without secrets.

@@ -94,7 +94,7 @@ func (col *collector) archiveFiles() []archiveFile {
 	}
 	if col.statusErr != nil {
 		all = append(all, archiveFile{"left.json", "why the daemon exited, and the state that it left on this host",
-			func() (any, error) { return stale.Inspect(col.ConfigFile, ""), nil }})
+			func() (any, error) { return stale.InspectWithoutSecrets(col.ConfigFile), nil }})
 	}
 	return all
 }
@@ -113,11 +113,25 @@ func (col *collector) redactedState() (*fsm.State, error) {
 func (col *collector) runDoctor() (api.DoctorResponse, error) {
 	s, err := col.Client.Doctor(col.ctx, api.DoctorRequest{Full: true})
 	if err == nil || col.configErr != nil {
+		removeProgramOutput(&s)
 		return s, err
 	}
 	s.Report, err = admin.DiagnoseHost(col.ctx, col.config, col.Version, err)
 	s.Answers = s.Report.Answers
 	return s, err
+}
+
+// removeProgramOutput removes the output of health checks from a doctor's report. A program can print
+// anything, and the bundle confines its output to the log.
+func removeProgramOutput(s *api.DoctorResponse) {
+	for i, f := range s.Report.Findings {
+		s.Report.Findings[i].Message = nodestatus.ParseReleasedFailure(f.Message).Text
+	}
+	for _, a := range s.Answers {
+		if a.Facts != nil && a.Facts.Status != nil {
+			*a.Facts.Status = a.Facts.Status.WithoutOutput()
+		}
+	}
 }
 
 // unreachableNodesError returns an error that lists the nodes which did not respond, or nil if all

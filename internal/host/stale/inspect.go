@@ -62,12 +62,22 @@ var vmacEntryPrefix = netip.MustParsePrefix("100::/64")
 // Inspect reports the stale state on this host without changing it. If socket is not empty and
 // differs from the socket in the configuration file, the file belongs to another daemon and nothing
 // is inspected.
-func Inspect(file, socket string) Report {
+func Inspect(file, socket string) Report { return inspect(file, socket, config.Load) }
+
+// InspectWithoutSecrets is like Inspect for a reader who may not see the configuration file.
+func InspectWithoutSecrets(file string) Report {
+	return inspect(file, "", func(path string) (*config.Config, error) {
+		cfg, err := config.Load(path)
+		return cfg, config.WithoutSecrets(err)
+	})
+}
+
+func inspect(file, socket string, load func(string) (*config.Config, error)) Report {
 	report := Report{Config: file, Addresses: []Address{}, Unknown: []string{}}
 	unknown := func(subject string, err error) {
 		report.Unknown = append(report.Unknown, fmt.Sprintf("%s: %v", subject, err))
 	}
-	cfg, err := config.Load(file)
+	cfg, err := load(file)
 	if err != nil {
 		unknown("the configuration", err)
 		// An invalid configuration prevents startup. Any other error means that the file is missing
