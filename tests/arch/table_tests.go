@@ -53,6 +53,11 @@ var testPackages = []packageSpec{
 		purpose: "end-to-end tests of quorate, which run in the lab",
 	},
 	{
+		path:    "tests/e2e/secrets",
+		layer:   layerTests,
+		purpose: "the search for secrets in everything that leaves a host, while things go wrong",
+	},
+	{
 		path:    "tests/e2e/services",
 		layer:   layerTests,
 		purpose: "tests of deploy/examples with the real services",
@@ -176,6 +181,11 @@ var testPackages = []packageSpec{
 		path:    "tests/testutil/samples",
 		layer:   layerTests,
 		purpose: "test data stored in txtar archives",
+	},
+	{
+		path:    "tests/testutil/secretscan",
+		layer:   layerTests,
+		purpose: "finds the fields that can hold a secret, and secrets in output",
 	},
 	{
 		path:    "tests/testutil/syncbuf",

@@ -1,20 +1,12 @@
 package bugreport
 
 import (
-	"archive/tar"
 	"bytes"
-	"compress/gzip"
 	"context"
-	"encoding/base64"
-	"encoding/hex"
-	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"net/netip"
-	"net/url"
 	"os"
-	"path"
 	"path/filepath"
 	"reflect"
 	"strings"
@@ -33,6 +25,7 @@ import (
 	"github.com/quorate/quorate/internal/token"
 	"github.com/quorate/quorate/tests/testutil/background"
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/secretscan"
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
@@ -93,24 +86,6 @@ func (p *planter) plant(v reflect.Value) {
 	}
 }
 
-// collectSecretFields adds to out all fields of t that can hold a secret, recursively.
-func collectSecretFields(t reflect.Type, seen map[reflect.Type]bool, out map[string]bool) {
-	for t.Kind() == reflect.Pointer || t.Kind() == reflect.Slice || t.Kind() == reflect.Map {
-		t = t.Elem()
-	}
-	if t.Kind() != reflect.Struct || seen[t] {
-		return
-	}
-	seen[t] = true
-	for i := range t.NumField() {
-		f := t.Field(i)
-		if f.Tag.Get("secret") != "" {
-			out[t.String()+"."+f.Name] = true
-		}
-		collectSecretFields(f.Type, seen, out)
-	}
-}
-
 // A stubAgent is a daemon with a fixed state.
 type stubAgent struct {
 	api.Agent
@@ -135,23 +110,6 @@ func (a stubAgent) Doctor(context.Context, api.DoctorRequest) (doctor.Report, er
 		{Name: "n1", Facts: &doctor.Facts{Name: "n1", Status: &st}},
 		{Name: "n2", Problem: "connection refused"},
 	}}, nil
-}
-
-// extractArchive returns the files of an archive, keyed by name.
-func extractArchive(t *testing.T, archive []byte) map[string][]byte {
-	t.Helper()
-	z, err := gzip.NewReader(bytes.NewReader(archive))
-	must.Do(t, err)
-	out := map[string][]byte{}
-	for r := tar.NewReader(z); ; {
-		h, err := r.Next()
-		if errors.Is(err, io.EOF) {
-			return out
-		}
-		must.Do(t, err)
-		out[path.Base(h.Name)], err = io.ReadAll(r)
-		must.Do(t, err)
-	}
 }
 
 // TestNoSecrets plants a secret in every field of the configuration, the state and the events that
@@ -191,10 +149,7 @@ func TestNoSecrets(t *testing.T) {
 		Advert: vrrpcompat.Advert{Auth: vrrpcompat.Auth{Type: vrrpcompat.AuthSimple}},
 	}
 	p.plant(reflect.ValueOf(&advert).Elem())
-	all := map[string]bool{}
-	collectSecretFields(reflect.TypeOf(cfg), map[reflect.Type]bool{}, all)
-	collectSecretFields(reflect.TypeOf(advert), map[reflect.Type]bool{}, all)
-	for name := range all {
+	for _, name := range append(secretscan.Fields(reflect.TypeOf(cfg)), secretscan.Fields(reflect.TypeOf(advert))...) {
 		if !p.planted[name] {
 			t.Errorf("%s can hold a secret, but none was planted in it; set the field in testdata/all.yaml", name)
 		}
@@ -239,7 +194,7 @@ func TestNoSecrets(t *testing.T) {
 		Version:      "1",
 		RenderStatus: func(p *termui.Page, st nodestatus.Status) { fmt.Fprintln(p, st.Problems) },
 	})
-	files := extractArchive(t, r.Archive)
+	files := secretscan.ExtractBundle(t, r.Archive)
 	for _, name := range []string{"README.txt", "status.txt", "status.json", "nodes.json", "config.yaml",
 		"document.yaml", "state.json", "events.txt", "stacks.txt", "host.txt"} {
 		if len(files[name]) == 0 {
@@ -251,7 +206,7 @@ func TestNoSecrets(t *testing.T) {
 	}
 	for name, text := range files {
 		for _, secret := range p.secrets {
-			if form := findSecret(text, secret); form != "" {
+			if form := secretscan.Find(text, secret); form != "" {
 				t.Errorf("%s in the archive leaks the secret %s, encoded as %s", name, secret, form)
 			}
 		}
@@ -260,25 +215,6 @@ func TestNoSecrets(t *testing.T) {
 		!strings.Contains(text, " CheckResult Check=page ") {
 		t.Errorf("events.txt lacks the AdvertReceived or the CheckResult event:\n%s", text)
 	}
-}
-
-// findSecret searches text for the secret in several encodings. It returns the form that it found,
-// or "".
-func findSecret(text []byte, secret string) string {
-	inHex := hex.EncodeToString([]byte(secret))
-	forms := []string{secret, inHex, strings.ToUpper(inHex), url.QueryEscape(secret)}
-	// A text has three base64 forms, depending on its offset in the encoded data.
-	for before := range 3 {
-		whole := base64.StdEncoding.EncodeToString(append(make([]byte, before), secret...))
-		forms = append(forms, whole[(before*8+5)/6:len(whole)-4])
-	}
-	forms = append(forms, strings.Trim(strings.ReplaceAll(fmt.Sprint([]byte(secret)), " ", ","), "[]"))
-	for _, form := range forms {
-		if bytes.Contains(text, []byte(form)) {
-			return form
-		}
-	}
-	return ""
 }
 
 func clone(t *testing.T, d fsm.Document) fsm.Document {
@@ -300,7 +236,7 @@ func TestBrokenFile(t *testing.T) {
 	client := api.NewClient(socket, "1")
 	defer client.Close()
 	r := Gather(t.Context(), Source{Client: client, Socket: socket, ConfigFile: file, Version: "1"})
-	files := extractArchive(t, r.Archive)
+	files := secretscan.ExtractBundle(t, r.Archive)
 	for name, text := range files {
 		if bytes.Contains(text, []byte("s3cr0001")) {
 			t.Errorf("%s in the archive leaks the password of a URL:\n%s", name, text)

@@ -37,6 +37,13 @@ func gatePlan(all []pkg) ([]phase, error) {
 		only:     []string{"TestFailsOverLikeKeepalived/check"},
 		packages: []string{"./tests/e2e/oracle"},
 	}
+	secrets := step{
+		name:     "secrets",
+		long:     true,
+		daemons:  true,
+		only:     []string{"TestSecretsStaySecret"},
+		packages: []string{secretsPackage},
+	}
 	controller := controllerStep
 	controller.long = true
 	return []phase{
@@ -46,7 +53,7 @@ func gatePlan(all []pkg) ([]phase, error) {
 			// Both steps need the Kubernetes client. In one lane, it is compiled only once.
 			{controller, lintStep},
 		},
-		{{scenarios, oracle}},
+		{{scenarios, oracle, secrets}},
 	}, nil
 }
 

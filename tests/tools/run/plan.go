@@ -23,21 +23,22 @@ const (
 var suites = []string{suiteLint, suiteUnit, suiteSearch, suiteE2E}
 
 const (
-	smokePackage  = "./tests/e2e/smoke"
-	simPackage    = "./tests/sim"
-	bubblePackage = "./tests/sim/bubble"
+	smokePackage   = "./tests/e2e/smoke"
+	secretsPackage = "./tests/e2e/secrets"
+	simPackage     = "./tests/sim"
+	bubblePackage  = "./tests/sim/bubble"
 )
 
 var (
 	// realDaemons matches the packages that start daemons in network namespaces.
-	realDaemons = regexp.MustCompile(`^\./tests/e2e/(lab|scenarios|incidents|interop|oracle|readme|services|smoke)$`)
+	realDaemons = regexp.MustCompile(`^\./tests/e2e/(lab|scenarios|incidents|interop|oracle|readme|secrets|services|smoke)$`)
 	// searches matches the packages that check many seeds or states.
 	searches = regexp.MustCompile(`^\./tests/(sim|sim/crowd|sim/model|sim/mutants|sim/raftmodel)$`)
 	// product matches the packages of the product.
 	product = regexp.MustCompile(`^\./(cmd|election|fsm|internal|vipctl|vrrpcompat)(/|$)`)
 	// longOnly matches the packages that make test does not even compile. They test nothing of the
 	// product in the short tier, and some have large dependencies.
-	longOnly = regexp.MustCompile(`^\./tests/e2e/(browser|incidents|interop|kubernetes|lab|scenarios|services)(/|$)`)
+	longOnly = regexp.MustCompile(`^\./tests/e2e/(browser|incidents|interop|kubernetes|lab|scenarios|secrets|services)(/|$)`)
 	// tools matches the programs behind the targets of make. They are no part of the product, and one
 	// depends on the large browser driver, so make test leaves them to make changed and make test-all.
 	tools = regexp.MustCompile(`^\./tests/tools/`)
@@ -118,7 +119,11 @@ func longPlan(all []pkg, runs int) []phase {
 	interop := step{name: "interop", daemons: true, packages: []string{"./tests/e2e/interop"}}
 	oracle := step{name: "oracle", daemons: true, packages: []string{"./tests/e2e/oracle"}}
 	incidents := step{name: "incidents", daemons: true, packages: []string{"./tests/e2e/incidents"}}
-	services := step{name: "services", daemons: true, packages: []string{"./tests/e2e/services", smokePackage}}
+	services := step{
+		name:     "services",
+		daemons:  true,
+		packages: []string{"./tests/e2e/services", secretsPackage, smokePackage},
+	}
 	// This step is never cached, because it installs a package that make has built.
 	readme := step{
 		name:     "readme",
