@@ -128,6 +128,20 @@ func commands(doc fsm.Document, level uint8) []fsm.Command {
 			fsm.Command{Assign: &fsm.Assign{Group: "routed", Owner: testNode(1).ID, Reason: fsm.ReasonFirstOwner}},
 			fsm.Command{Assign: &fsm.Assign{Group: "routed", Owner: testNode(2).ID, Seen: 14, Reason: fsm.ReasonLost}})
 	}
+	if level > 11 {
+		// Two groups have no owner for 2 s by the wall clock. The report caps the first outage at the
+		// measured one, and marks the start of the second as unknown.
+		owner := testNode(1).ID
+		all = append(all,
+			fsm.Command{Assign: &fsm.Assign{Group: "later", Seen: 9, Reason: fsm.ReasonNoHealthyNode}},
+			fsm.Command{Assign: &fsm.Assign{Group: "routed", Seen: 15, Reason: fsm.ReasonNoHealthyNode}},
+			fsm.Command{Assign: &fsm.Assign{Group: "later", Owner: owner, Seen: 16, Reason: fsm.ReasonCheckRecovered}},
+			fsm.Command{Assign: &fsm.Assign{Group: "routed", Owner: owner, Seen: 17, Reason: fsm.ReasonCheckRecovered}},
+			fsm.Command{Report: &fsm.Report{Opened: []fsm.TakeoverTiming{
+				{Group: "later", Epoch: 18, Outage: 300 * time.Millisecond},
+				{Group: "routed", Epoch: 19},
+			}}})
+	}
 	for i := range all {
 		all[i].At = time.Date(2026, 12, 1, 10, 0, i, 123_000_000, time.UTC)
 	}
@@ -173,6 +187,9 @@ func datagrams(level uint8) (out [][]byte) {
 	}
 	if level > 10 {
 		renewal.Raft.SyncTime = 12 * time.Millisecond
+	}
+	if level > 11 {
+		renewal.Groups[0].Checks.Pending = true
 	}
 	out = election.AppendRenewal(out, renewal)
 	out = election.AppendAnswer(out, answer)

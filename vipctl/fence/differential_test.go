@@ -15,8 +15,8 @@ import (
 )
 
 // lastRelease names the newest object file in testdata. Releases d55a7e5c, de8baebf and 652d8874
-// have the same object.
-const lastRelease = "f0b6f2b9"
+// have the object of f0b6f2b9.
+const lastRelease = "75589793"
 
 // TestSameBehaviorAsRelease runs the current programs and those of the last release on the same
 // generated frames and map contents. They must return the same verdicts, and change frames and maps

@@ -91,6 +91,8 @@ func TestOtherVersions(t *testing.T) {
 		"downgrade to 9e9ceb67": {bpfObject, releasedObject(t, "9e9ceb67")},
 		"upgrade from f0b6f2b9": {releasedObject(t, "f0b6f2b9"), bpfObject},
 		"downgrade to f0b6f2b9": {bpfObject, releasedObject(t, "f0b6f2b9")},
+		"upgrade from 75589793": {releasedObject(t, "75589793"), bpfObject},
+		"downgrade to 75589793": {bpfObject, releasedObject(t, "75589793")},
 	} {
 		t.Run(name, func(t *testing.T) { // not parallel: withObject replaces a package variable
 			holder, client := newHostPair(t)

@@ -20,6 +20,7 @@ var All = []Release{
 	{"d55a7e5c", 9},
 	{"de8baebf", 10},
 	{"652d8874", 11},
+	{"75589793", 12},
 }
 
 // Last returns the newest release.
