@@ -237,6 +237,10 @@ func TestImage(t *testing.T) {
 	}) {
 		t.Errorf("%s does not label the image with its version", file)
 	}
+	const notices = "./deploy/package/notices cmd/quorate cmd/quorate-services >/image/usr/share/doc/quorate/copyright"
+	if !slices.ContainsFunc(all, func(i [2]string) bool { return i[0] == "RUN" && strings.HasSuffix(i[1], notices) }) {
+		t.Errorf("%s does not add the licences of both programs, want it to run %s", file, notices)
+	}
 	mod := must.Get(os.ReadFile("../go.mod"))(t)
 	version := regexp.MustCompile(`(?m)^go (\d+\.\d+)`).FindSubmatch(mod)
 	if want := [2]string{"FROM", "golang:" + string(version[1]) + "-alpine AS build"}; !slices.Contains(all, want) {

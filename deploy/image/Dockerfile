@@ -1,6 +1,6 @@
-# The quorate image contains two static binaries and their directories. The second binary is the
-# controller for Kubernetes Services. See docs/docker.md for how to run it. archive.sh builds the
-# same image without a container engine.
+# The quorate image contains two static binaries, their directories and their licences. The second
+# binary is the controller for Kubernetes Services. See docs/docker.md for how to run it. archive.sh
+# builds the same image without a container engine.
 #
 #   docker build -t quorate -f deploy/image/Dockerfile .
 #
@@ -19,6 +19,9 @@ COPY . .
 ARG VERSION=
 RUN CGO_ENABLED=0 go build -trimpath -buildvcs=false -ldflags "-s -w -X main.version=$VERSION" -o /image/usr/bin/quorate ./cmd/quorate \
  && cd cmd/quorate-services && CGO_ENABLED=0 go build -trimpath -buildvcs=false -ldflags "-s -w" -o /image/usr/bin/quorate-services .
+# The licences of the linked code require that their text accompanies the binaries.
+RUN mkdir -p /image/usr/share/doc/quorate \
+ && CGO_ENABLED=0 go run -trimpath ./deploy/package/notices cmd/quorate cmd/quorate-services >/image/usr/share/doc/quorate/copyright
 # passwd and group are for lookups by name, the certificates for https health checks, and /tmp for
 # hooks.
 RUN cd /image && mkdir -p etc/quorate etc/ssl/certs run/quorate tmp var/lib/quorate var/lib/quorate-witness \

@@ -5,6 +5,8 @@
 # without a container engine. It has the same layout as the image from the Dockerfile: the programs
 # are in /usr/bin, and the first one is the entry point. The CA certificates are this machine's.
 # ARCH is a GOARCH with an optional variant, such as amd64 or arm/v5.
+# NOTICES names the file with the programs' licences, which deploy/package/notices generates. Set it
+# for every image that you distribute.
 # The same inputs and SOURCE_DATE_EPOCH give the same bytes.
 set -euo pipefail
 [ $# -ge 4 ] || { echo "usage: $0 NAME:TAG ARCH OUTPUT PROGRAM..." >&2; exit 2; }
@@ -26,6 +28,7 @@ chmod 1777 "$root/tmp"
 chmod 700 "$root"/var/lib/quorate*
 install -m 755 "$@" "$root/usr/bin"
 install -m 644 "$certificates" "$root/etc/ssl/certs/ca-certificates.crt"
+[ -z "${NOTICES:-}" ] || install -D -m 644 "$NOTICES" "$root/usr/share/doc/quorate/copyright"
 echo root:x:0:0:root:/:/sbin/nologin >"$root/etc/passwd"
 echo root:x:0: >"$root/etc/group"
 pack -C "$root" -f "$work/layer.tar" .

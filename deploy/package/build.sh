@@ -4,7 +4,8 @@
 #
 # NFPM is the packaging command. VERSION defaults to the output of deploy/version.sh. ARCHES lists
 # the architectures (amd64, arm64, arm), and defaults to this machine's. With RELEASE=1, the output
-# also includes the binaries, the man pages, the deploy scripts, the images and the Helm chart.
+# also includes the binaries and their licence notices, the man pages, the deploy scripts, the images
+# and the Helm chart.
 set -euo pipefail
 out=$1 built=out/package
 say() { echo "$*" >&2; }
@@ -29,21 +30,26 @@ rm -rf "$out" "$built"
 mkdir -p "$out" "$built"
 program() { CGO_ENABLED=0 GOOS=linux GOARCH=$1 go build -trimpath -buildvcs=false -ldflags "$LDFLAGS" -o "$built/quorate" ./cmd/quorate; }
 
+# notices ARCH DIRECTORY... prints the licences of all code in the programs in these directories.
+notices() { CGO_ENABLED=0 go run -trimpath ./deploy/package/notices -arch "$@"; }
+
 # Image tags and chart versions do not allow the tilde of a release candidate.
 tag=${VERSION//\~/-}
 
 # image_archive ARCH packs the daemon that was just built, and the Kubernetes controller. The image
 # for 32-bit ARM is meant for a witness on a small device, and omits the controller.
 image_archive() {
-	local platform=$1 programs=("$built/quorate")
+	local platform=$1 programs=("$built/quorate") sources=(cmd/quorate)
 	if [ "$1" = arm ]; then
 		platform=arm/v$GOARM
 	else
 		CGO_ENABLED=0 GOOS=linux GOARCH=$1 go build -C cmd/quorate-services -trimpath -buildvcs=false \
 			-ldflags "-s -w" -o "$PWD/$built/quorate-services" .
 		programs+=("$built/quorate-services")
+		sources+=(cmd/quorate-services)
 	fi
-	deploy/image/archive.sh "quorate:$tag" "$platform" "$built/image.tar" "${programs[@]}"
+	notices "$1" "${sources[@]}" >"$built/image.notices"
+	NOTICES=$built/image.notices deploy/image/archive.sh "quorate:$tag" "$platform" "$built/image.tar" "${programs[@]}"
 	gzip -9n <"$built/image.tar" >"$out/quorate_${VERSION}_image_$1.tar.gz"
 }
 
@@ -61,9 +67,11 @@ for shell in bash zsh fish; do "$built/quorate" completion $shell >"$built/quora
 for ARCH in ${ARCHES:-$(go env GOHOSTARCH)}; do
 	say "packaging for $ARCH"
 	program $ARCH
+	notices $ARCH cmd/quorate >"$built/copyright"
 	! command -v jq >/dev/null || go version -m -json "$built/quorate" |
 		jq --arg version "$VERSION" -f deploy/package/sbom.jq >"$out/quorate_${VERSION}_$ARCH.cdx.json"
 	[ -z "${RELEASE:-}" ] || cp "$built/quorate" "$out/quorate_${VERSION}_linux_$ARCH"
+	[ -z "${RELEASE:-}" ] || cp "$built/copyright" "$out/quorate_${VERSION}_$ARCH.notices.txt"
 	[ -z "${RELEASE:-}" ] || image_archive $ARCH
 	if [ $ARCH = arm ]; then
 		package deb armel

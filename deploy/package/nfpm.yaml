@@ -42,3 +42,6 @@ contents:
   - {src: deploy/hooks/cloud-address, dst: /usr/lib/quorate/cloud-address, file_info: {mode: 0755}}
   - {src: deploy/rolling-restart.sh, dst: /usr/lib/quorate/rolling-restart.sh, file_info: {mode: 0755}}
   - {src: out/package/doc, dst: /usr/share/doc/quorate, type: tree}
+  # The licences of quorate and of all linked code. Minimal Debian systems, which omit the rest of
+  # /usr/share/doc, keep files with this name.
+  - {src: out/package/copyright, dst: /usr/share/doc/quorate/copyright, file_info: {mode: 0644}}

@@ -58,6 +58,16 @@ expect() { # a description, and a command that must succeed
 no() { ! "$@"; }
 answers() { outside arping -q -c 1 -w 2 -I neighbour $vip; }
 
+# has_notices ROOT tests whether the package in ROOT has a notice for each module in its binary.
+has_notices() {
+	local modules module
+	modules=$(go version -m "$1/usr/bin/quorate" | awk '$1 == "dep" { print $2 "@" $3 }')
+	[ -n "$modules" ] || return 1
+	for module in quorate $modules; do
+		grep -qxF "==== $module ====" "$1/usr/share/doc/quorate/copyright" || { echo "no notice for $module"; return 1; }
+	done
+}
+
 # Both packages must contain the same files, except for the directory of the zsh completions.
 files() { (cd "$1" && find . ! -type d -printf '%M %u:%g %p\n' | sort -k3 && find . -type f -exec sha256sum {} + | sort -k2); }
 for arch in amd64:x86_64 arm64:aarch64 armhf:armv7hl; do
@@ -67,6 +77,7 @@ for arch in amd64:x86_64 arm64:aarch64 armhf:armv7hl; do
 	rpm2cpio "$dist"/quorate-*."${arch#*:}.rpm" | (cd "$work/$arch/rpm" && cpio -id --quiet)
 	mv "$work/$arch/deb/usr/share/zsh"/{vendor-completions,site-functions}
 	expect "deb and rpm for ${arch%:*} have the same files" diff <(files "$work/$arch/deb") <(files "$work/$arch/rpm")
+	expect "the packages for ${arch%:*} have the notice of every linked module" has_notices "$work/$arch/deb"
 done
 
 life() { # commands that install, upgrade and remove

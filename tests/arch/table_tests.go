@@ -3,6 +3,11 @@ package arch
 // testPackages lists the packages of layerTests, sorted by path.
 var testPackages = []packageSpec{
 	{
+		path:    "deploy/package/notices",
+		layer:   layerTests,
+		purpose: "generation of the licence notices for the packages, images and release files",
+	},
+	{
 		path:    "tests/arch",
 		layer:   layerTests,
 		purpose: "this table and the tests that enforce it",

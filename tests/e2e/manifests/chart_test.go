@@ -277,9 +277,10 @@ func TestConfigChangeRestartsPods(t *testing.T) {
 func TestArchives(t *testing.T) {
 	dir := t.TempDir()
 	noError(t, os.WriteFile(dir+"/quorate", []byte("program"), 0o600))
+	noError(t, os.WriteFile(dir+"/notices", []byte("the licences"), 0o600))
 	run := func(args ...string) string {
 		cmd := exec.Command(args[0], args[1:]...)
-		cmd.Env = append(os.Environ(), "CA_CERTIFICATES="+dir+"/quorate")
+		cmd.Env = append(os.Environ(), "CA_CERTIFICATES="+dir+"/quorate", "NOTICES="+dir+"/notices")
 		out, err := cmd.CombinedOutput()
 		if err != nil {
 			t.Fatalf("%v failed: %v\n%s", args, err, out)
@@ -292,12 +293,14 @@ func TestArchives(t *testing.T) {
 	}
 	run("cmp", dir+"/a.tgz", dir+"/b.tgz")
 	run("cmp", dir+"/a.tar", dir+"/b.tar")
+	run("tar", "-C", dir, "-xf", dir+"/a.tar", "layer.tar")
 	for _, tt := range []struct{ archive, file, want string }{
 		{"/a.tgz", "quorate/Chart.yaml", "\nversion: 1.2.3-rc1\nappVersion: \"1.2.3-rc1\"\n"},
 		{"/a.tgz", "quorate/files/access.yaml", "kind: ClusterRole"},
 		{"/a.tgz", "quorate/charts/crds/crds/metallb.yaml", "kind: CustomResourceDefinition"},
 		{"/a.tar", "manifest.json", `"quorate:1.2.3-rc1"`},
 		{"/a.tar", "config.json", `"architecture": "arm64"`},
+		{"/layer.tar", "./usr/share/doc/quorate/copyright", "the licences"},
 	} {
 		if text := run("tar", "-xOf", dir+tt.archive, tt.file); !strings.Contains(text, tt.want) {
 			t.Errorf("%s in the release archive lacks %q:\n%s", tt.file, tt.want, text)
