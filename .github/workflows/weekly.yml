@@ -1,6 +1,6 @@
 name: Weekly
 
-# The suites that make test-all leaves out. release.yml runs them too.
+# The suites that make test-all leaves out, and govulncheck. release.yml runs the suites too.
 on:
   schedule:
     - cron: "43 4 * * 0" # on Sundays, UTC
@@ -77,3 +77,17 @@ jobs:
         with:
           args: ${{ matrix.make }}
           logs: logs-${{ matrix.suite }}
+
+  # When release.yml calls this workflow, the event is the push of the tag, and this job is skipped.
+  # govulncheck cannot ignore a finding, so an advisory without a fix would block every release.
+  vulncheck:
+    name: make vulncheck
+    if: github.event_name != 'push'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/setup-go
+      - run: make vulncheck
