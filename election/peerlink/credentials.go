@@ -11,12 +11,12 @@ import (
 	"fmt"
 	"math/big"
 	"net/url"
-	"os"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/util/regularfile"
 )
 
 // Generated certificates are valid from 1970 to 2100, because a node must be able to join while its
@@ -198,7 +198,7 @@ type TLSFiles struct{ CA, Cert, Key string }
 
 // Credentials reads and validates the files.
 func (t TLSFiles) Credentials() (none Credentials, err error) {
-	caText, err := os.ReadFile(t.CA)
+	caText, err := regularfile.Read(t.CA)
 	if err != nil {
 		return none, fmt.Errorf("read tls.ca: %w", err)
 	}
@@ -206,7 +206,7 @@ func (t TLSFiles) Credentials() (none Credentials, err error) {
 	if !roots.AppendCertsFromPEM(caText) {
 		return none, fmt.Errorf("tls.ca %s contains no PEM certificate", t.CA)
 	}
-	certText, err := os.ReadFile(t.Cert)
+	certText, err := regularfile.Read(t.Cert)
 	if err != nil {
 		return none, fmt.Errorf("read tls.cert: %w", err)
 	}

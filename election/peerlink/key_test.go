@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/quorate/quorate/fsm"
@@ -166,5 +167,21 @@ func TestTLSFiles(t *testing.T) {
 	if _, err := (TLSFiles{CA: good.Key, Cert: good.Cert, Key: good.Key}).Credentials(); err == nil ||
 		!strings.Contains(err.Error(), "no PEM certificate") {
 		t.Errorf("Credentials() with a private key as tls.ca = %v, want a \"no PEM certificate\" error", err)
+	}
+}
+
+func TestTLSFilesRejectPipes(t *testing.T) {
+	good := writePEM(t, parse(t, GenerateKey()))
+	pipe := filepath.Join(t.TempDir(), "pipe")
+	must.Do(t, syscall.Mkfifo(pipe, 0o600))
+	for key, files := range map[string]TLSFiles{
+		"tls.ca":   {CA: pipe, Cert: good.Cert, Key: good.Key},
+		"tls.cert": {CA: good.CA, Cert: pipe, Key: good.Key},
+		"tls.key":  {CA: good.CA, Cert: good.Cert, Key: pipe},
+	} {
+		want := "read " + key + ": open " + pipe + ": is a pipe, not a regular file"
+		if _, err := files.Credentials(); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("Credentials() with a pipe as %s = %v, want an error that contains %q", key, err, want)
+		}
 	}
 }

@@ -12,12 +12,12 @@ import (
 	"net/http/httptrace"
 	"net/textproto"
 	"net/url"
-	"os"
 	"regexp"
 	"sync/atomic"
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/util/redact"
+	"github.com/quorate/quorate/internal/util/regularfile"
 	"github.com/quorate/quorate/vipctl/kernel"
 )
 
@@ -176,7 +176,7 @@ func tlsConfig(c fsm.HTTPCheck) (*tls.Config, error) {
 	if c.CA == "" {
 		return config, nil
 	}
-	b, err := os.ReadFile(c.CA)
+	b, err := regularfile.Read(c.CA)
 	if err != nil {
 		return nil, fmt.Errorf("ca: %w", err)
 	}

@@ -15,6 +15,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -330,5 +331,13 @@ func TestSubstituteAddress(t *testing.T) {
 		if err := run(t.Context()); (err == nil) != substitute.IsValid() {
 			t.Errorf("with the substitute %v, the run returned %v, want success only at %v", substitute, err, listening)
 		}
+	}
+}
+
+func TestCAFileIsPipe(t *testing.T) {
+	pipe := filepath.Join(t.TempDir(), "ca.pem")
+	must.Do(t, syscall.Mkfifo(pipe, 0o600))
+	if _, err := tlsConfig(fsm.HTTPCheck{CA: pipe}); err == nil || !strings.Contains(err.Error(), "is a pipe") {
+		t.Errorf("tlsConfig(a pipe as ca) = %v, want an error that says that it is a pipe", err)
 	}
 }

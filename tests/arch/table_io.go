@@ -23,7 +23,7 @@ var ioPackages = []packageSpec{
 		path:  "election/peerlink",
 		layer: layerIO,
 		peerImports: []string{"election/durable", "internal/util/loglimit", "internal/util/connlimit",
-			"election/internal/qos"},
+			"internal/util/regularfile", "election/internal/qos"},
 		purpose: "the mutual TLS port between nodes, for Raft, gossip streams and peer RPCs",
 	},
 	{
@@ -121,6 +121,11 @@ var ioPackages = []packageSpec{
 		path:    "internal/util/redact",
 		layer:   layerIO,
 		purpose: "removal of secrets from output, driven by struct tags",
+	},
+	{
+		path:    "internal/util/regularfile",
+		layer:   layerIO,
+		purpose: "reading of files that must not be pipes or devices",
 	},
 	{
 		path:        "internal/util/subprocess",

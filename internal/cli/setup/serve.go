@@ -10,7 +10,6 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
-	"os"
 	"slices"
 	"sync"
 	"time"
@@ -21,6 +20,7 @@ import (
 	"github.com/quorate/quorate/internal/token"
 	"github.com/quorate/quorate/internal/util/connlimit"
 	"github.com/quorate/quorate/internal/util/humanize"
+	"github.com/quorate/quorate/internal/util/regularfile"
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
@@ -195,7 +195,7 @@ func (s *JoinServer) admit(ctx context.Context, req JoinRequest) (addr netip.Add
 	if _, err := peerlink.LoadKeys(cfg.KeyFile); err != nil {
 		return addr, none, err
 	}
-	key, err := os.ReadFile(cfg.KeyFile)
+	key, err := regularfile.Read(cfg.KeyFile)
 	if err != nil {
 		return addr, none, fmt.Errorf("read the cluster key: %w", err)
 	}

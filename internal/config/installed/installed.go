@@ -12,6 +12,7 @@ import (
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/unitfile"
 	"github.com/quorate/quorate/internal/util/redact"
+	"github.com/quorate/quorate/internal/util/regularfile"
 )
 
 // Missing returns a problem for each program, user or CA file that the health checks and hooks of
@@ -78,7 +79,7 @@ func (p *problemList) checkCAFile(path, name string) {
 	if name == "" {
 		return
 	}
-	f, err := os.Open(name)
+	f, err := regularfile.Open(name)
 	if err != nil {
 		p.add(path, "cannot read the CA certificates: "+errorWithoutPath(err), name,
 			"install the file on every node, or remove the key to use the system's CA certificates")

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -23,6 +24,7 @@ func TestMissing(t *testing.T) {
 	}
 	good := file("good", 0o755)
 	plain := file("plain", 0o644)
+	must.Do(t, syscall.Mkfifo(dir+"/pipe", 0o600))
 	command := func(name, user string, argv ...string) fsm.Check {
 		return fsm.Check{Name: name, Command: &fsm.CommandCheck{Argv: argv, User: user}}
 	}
@@ -35,6 +37,7 @@ func TestMissing(t *testing.T) {
 			command("below", "", plain+"/x"),
 			{Name: "page", HTTP: &fsm.HTTPCheck{CA: plain}},
 			{Name: "page-none", HTTP: &fsm.HTTPCheck{CA: dir + "/none"}},
+			{Name: "page-pipe", HTTP: &fsm.HTTPCheck{CA: dir + "/pipe"}},
 		},
 		Hooks:  fsm.Hooks{Active: []string{good}, Fault: []string{plain}},
 		Groups: []fsm.Group{{Name: "web", Hooks: fsm.Hooks{Backup: []string{dir + "/none", "x"}}}},
@@ -47,6 +50,8 @@ func TestMissing(t *testing.T) {
 			"check the permissions of its directories, or run this command as the daemon's user",
 		"checks.page-none.http.ca: cannot read the CA certificates: no such file or directory, got DIR/none; " +
 			"install the file on every node, or remove the key to use the system's CA certificates",
+		"checks.page-pipe.http.ca: cannot read the CA certificates: is a pipe, not a regular file or a link to one, " +
+			"got DIR/pipe; install the file on every node, or remove the key to use the system's CA certificates",
 		"hooks.fault: is not executable, got DIR/plain; make it executable with chmod +x",
 		"vips.web.hooks.backup: no such program on this host, got DIR/none; install it, or correct the path",
 	}
