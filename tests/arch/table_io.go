@@ -3,9 +3,10 @@ package arch
 // ioPackages lists the packages of layerIO, sorted by path.
 var ioPackages = []packageSpec{
 	{
-		path:    "election/durable",
-		layer:   layerIO,
-		purpose: "atomic, crash-safe file replacement",
+		path:        "election/durable",
+		layer:       layerIO,
+		peerImports: []string{"internal/util/regularfile"},
+		purpose:     "atomic, crash-safe file replacement",
 	},
 	{
 		path:  "election/gossip",
