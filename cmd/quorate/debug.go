@@ -6,7 +6,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/quorate/quorate/election/durable"
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/cli/bugreport"
 	"github.com/quorate/quorate/internal/cli/render"
@@ -49,19 +48,17 @@ as much as it can; README.txt in the archive lists the missing files. Secrets ar
 				},
 			})
 			name := cmp.Or(output, r.FileName())
-			summaryOut := cmd.OutOrStdout()
 			var err error
 			if output == "-" {
 				name = "the archive"
-				summaryOut = cmd.ErrOrStderr()
-				err = writeOutput(termui.Raw(cmd.OutOrStdout()), string(r.Archive))
+				err = writeToStream(cmd, cmd.OutOrStdout(), r.Archive)
 			} else {
-				err = durable.Replace(name, r.Archive, 0o600)
+				err = writeOutputFile(cmd, name, r.Archive)
 			}
 			if err != nil {
 				return fmt.Errorf("write %s: %w", name, err)
 			}
-			return printPage(cmd, summaryOut, func(p *termui.Page) {
+			return printPage(cmd, cmd.OutOrStdout(), func(p *termui.Page) {
 				p.StyledLine(termui.Good, "wrote %s (%d kB); secrets are redacted", name, len(r.Archive)/1000+1)
 				for _, m := range r.Missing {
 					p.StyledLine(termui.Warn, "missing or incomplete: %s: %s", humanize.Join(m.Files), m.Reason)

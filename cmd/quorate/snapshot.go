@@ -7,7 +7,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/quorate/quorate/election/durable"
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/config/yamlfile"
@@ -44,19 +43,28 @@ type snapshotSaveReport struct {
 }
 
 func newSnapshotSaveCommand() *cobra.Command {
-	return bindDaemonCommand(&cobra.Command{
+	c := &cobra.Command{
 		Use:   "save FILE",
 		Short: "Save the cluster state to a file",
 		Long: `Save the replicated state to a JSON file with a checksum and mode 0600. It contains the cluster
-configuration (including VRRP passwords), the nodes, the owners and the history.`,
+configuration (including VRRP passwords), the nodes, the owners and the history.
+
+FILE may also be a pipe or a character device. With /dev/stdout, the command prints its own
+result to standard error.`,
 		Example: "  quorate snapshot save /var/backups/quorate.json",
 		Args:    exactArgs(1, "a file"),
-	}, daemonCommand[snapshotSaveReport]{request: saveSnapshot, render: func(p *termui.Page, r snapshotSaveReport) {
-		p.Printf("saved %s: cluster %s, revision %d, index %d\n", r.File, r.Cluster, r.Revision, r.Index)
-	}})
+	}
+	return bindDaemonCommand(c, daemonCommand[snapshotSaveReport]{
+		request: func(ctx context.Context, client *api.Client, args []string) (snapshotSaveReport, error) {
+			return saveSnapshot(ctx, c, client, args[0])
+		},
+		render: func(p *termui.Page, r snapshotSaveReport) {
+			p.Printf("saved %s: cluster %s, revision %d, index %d\n", r.File, r.Cluster, r.Revision, r.Index)
+		},
+	})
 }
 
-func saveSnapshot(ctx context.Context, client *api.Client, args []string) (snapshotSaveReport, error) {
+func saveSnapshot(ctx context.Context, cmd *cobra.Command, client *api.Client, file string) (snapshotSaveReport, error) {
 	s, err := client.Snapshot(ctx)
 	if err != nil {
 		return snapshotSaveReport{}, err
@@ -68,10 +76,10 @@ func saveSnapshot(ctx context.Context, client *api.Client, args []string) (snaps
 	if err != nil {
 		return snapshotSaveReport{}, fmt.Errorf("encode the snapshot: %w", err)
 	}
-	if err := durable.Replace(args[0], append(b, '\n'), 0o600); err != nil {
-		return snapshotSaveReport{}, fmt.Errorf("write %s: %w", args[0], err)
+	if err := writeOutputFile(cmd, file, append(b, '\n')); err != nil {
+		return snapshotSaveReport{}, fmt.Errorf("write %s: %w", file, err)
 	}
-	return snapshotSaveReport{args[0], s.Cluster, s.Revision, s.Index}, nil
+	return snapshotSaveReport{file, s.Cluster, s.Revision, s.Index}, nil
 }
 
 func newSnapshotRestoreCommand() *cobra.Command {
