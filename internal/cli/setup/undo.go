@@ -48,7 +48,10 @@ func RemoveNodeFiles(file string, cfg *config.Config) (removed []string, err err
 		if path == "" { // with election: vrrp there is no data directory and no key
 			continue
 		}
-		if _, err := os.Lstat(path); errors.Is(err, os.ErrNotExist) {
+		if _, err := os.Lstat(path); errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
+			continue
+		}
+		if isForeign(path, path == cfg.DataDir) {
 			continue
 		}
 		if err := os.RemoveAll(path); err != nil {
@@ -60,6 +63,23 @@ func RemoveNodeFiles(file string, cfg *config.Config) (removed []string, err err
 		removed = append(removed, path)
 	}
 	return removed, nil
+}
+
+// isForeign reports whether path leads to something that cannot be one of the node's files, and must
+// therefore stay. Examples are /dev/null or a directory as key_file, and --config /dev/stdin.
+func isForeign(path string, wantDir bool) bool {
+	// With a redirection from a file, /dev/stdin looks like any other link to a regular file.
+	if target, _ := os.Readlink(path); strings.HasPrefix(target, "/proc/") {
+		return true
+	}
+	info, err := os.Stat(path)
+	if err != nil {
+		return false // a dangling link, or an error that the removal reports
+	}
+	if wantDir {
+		return !info.IsDir()
+	}
+	return !info.Mode().IsRegular()
 }
 
 // revokeJoinToken stops the join server of a previous token, if one is running, which frees its
