@@ -178,7 +178,9 @@ func writePID(cfg *config.Config, file string, pid int) error {
 	path := filepath.Join(filepath.Dir(cfg.Socket), file)
 	err := os.MkdirAll(filepath.Dir(path), 0o755)
 	if err == nil {
-		err = os.WriteFile(path, []byte(strconv.Itoa(pid)+"\n"), 0o644)
+		// In /tmp, another user may have put a pipe or a link there. Neither must be opened.
+		_ = os.Remove(path) // if the file stays, creating it fails
+		err = createExclusive(path, []byte(strconv.Itoa(pid)+"\n"), 0o644)
 	}
 	if err != nil {
 		return wrapWriteError(path, err)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/host/guard"
+	"github.com/quorate/quorate/internal/util/regularfile"
 )
 
 // stopTimeout limits the wait for a process to exit. The daemon first hands its VIPs over to other
@@ -93,7 +94,7 @@ func revokeJoinToken(cfg *config.Config) {
 // PID may have been reused.
 func terminateProcess(cfg *config.Config, file, command string) {
 	// A missing or malformed file means that there is no process to stop.
-	text, _ := os.ReadFile(filepath.Join(filepath.Dir(cfg.Socket), file))
+	text, _ := regularfile.Read(filepath.Join(filepath.Dir(cfg.Socket), file))
 	pid, _ := strconv.Atoi(strings.TrimSpace(string(text)))
 	if pid <= 1 {
 		return

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/util/regularfile"
 )
 
 // exitErrorFile is the name of the file that stores the error with which the daemon last exited.
@@ -60,7 +61,7 @@ func createFile(path, text string) error {
 // readExitError returns the stored exit error, or "" if there is none.
 func readExitError(cfg *config.Config) (string, error) {
 	for _, path := range exitErrorPaths(cfg) {
-		if b, err := os.ReadFile(path); !errors.Is(err, fs.ErrNotExist) {
+		if b, err := regularfile.Read(path); !errors.Is(err, fs.ErrNotExist) {
 			return strings.TrimSpace(string(b)), err
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"syscall"
 	"testing"
 
 	"github.com/quorate/quorate/internal/config"
@@ -41,4 +42,13 @@ func TestRecordExitError(t *testing.T) {
 	defer listener.Close()
 	RecordExitError(cfg, errors.New("fourth"))
 	expect("after a second daemon failed beside a running one", "")
+}
+
+// Beside a socket in /tmp, any user can create a pipe with the name of the file.
+func TestReadExitErrorRejectsPipe(t *testing.T) {
+	cfg := &config.Config{Socket: filepath.Join(t.TempDir(), "s")}
+	must.Do(t, syscall.Mkfifo(exitErrorPaths(cfg)[0], 0o600))
+	if got, err := readExitError(cfg); err == nil {
+		t.Errorf("readExitError() with a pipe = %q, nil; want an error", got)
+	}
 }
