@@ -6,6 +6,8 @@ import (
 	"strconv"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/quorate/quorate/internal/util/peercred"
 )
 
 // Root is the name of the superuser, who has full access.
@@ -45,7 +47,7 @@ func (c userConn) RemoteAddr() net.Addr { return &net.UnixAddr{Name: c.user, Net
 // peerUsername returns the name of the user who opened conn, according to the kernel. If the user
 // has no name, it returns "uid N".
 func peerUsername(conn *net.UnixConn) string {
-	cred, err := PeerCredentials(conn)
+	cred, err := peercred.Of(conn)
 	if err != nil {
 		return "unknown"
 	}
@@ -60,15 +62,4 @@ func peerUsername(conn *net.UnixConn) string {
 }
 
 // PeerCredentials returns the process and user IDs of the other end of conn (SO_PEERCRED).
-func PeerCredentials(conn *net.UnixConn) (cred *unix.Ucred, err error) {
-	raw, err := conn.SyscallConn()
-	if err != nil {
-		return nil, err
-	}
-	if ctrlErr := raw.Control(func(fd uintptr) {
-		cred, err = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED)
-	}); ctrlErr != nil {
-		return nil, ctrlErr
-	}
-	return cred, err
-}
+func PeerCredentials(conn *net.UnixConn) (*unix.Ucred, error) { return peercred.Of(conn) }

@@ -4,9 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/quorate/quorate/internal/util/peercred"
 )
 
 // LockFence acquires the exclusive right to change the cluster's fence and addresses in this
@@ -29,7 +32,8 @@ func LockFence(cluster string) (unlock func(), err error) {
 	}
 	if errors.Is(err, syscall.EADDRINUSE) {
 		return nil, fmt.Errorf("%w %s is running in this network namespace and controls the VIPs and the fence: "+
-			"stop it first, or use a different cluster name or network namespace", ErrFenceLocked, label)
+			"stop it first, or use a different cluster name or network namespace. If none is running, "+
+			"`ss -xap` shows which process has taken the socket %s", ErrFenceLocked, label, fenceLockName(cluster))
 	}
 	if err != nil {
 		return nil, fmt.Errorf("lock the fence %s: %w", label, err)
@@ -48,8 +52,10 @@ func IsFenceLocked(cluster string) bool {
 // ErrFenceLocked means that another process holds the lock on this cluster's fence.
 var ErrFenceLocked = errors.New("another quorate process")
 
+func fenceLockName(cluster string) string { return fenceLockPrefix + FenceTag(cluster) }
+
 func listenFenceLock(cluster string) (net.Listener, error) {
-	return net.Listen("unix", fenceLockPrefix+FenceTag(cluster))
+	return net.Listen("unix", fenceLockName(cluster))
 }
 
 // guardSocketName returns the name of the socket on which a guard process listens for the daemon's
@@ -78,8 +84,11 @@ func requestGuardUnlock(cluster string) bool {
 
 // LockUntilRequested acquires the same lock as LockFence, for a guard process. When another process
 // requests the lock, the returned channel is closed, and that process waits for unlock to be
-// called.
-func LockUntilRequested(cluster string) (requested <-chan struct{}, unlock func(), err error) {
+// called. Requests count only if they come from root, from this process's user, or from a user for
+// whom isDaemonUser returns true.
+func LockUntilRequested(
+	cluster string, isDaemonUser func(uid uint32) bool,
+) (requested <-chan struct{}, unlock func(), err error) {
 	lockListener, err := listenFenceLock(cluster)
 	if errors.Is(err, syscall.EADDRINUSE) {
 		return nil, nil, ErrFenceLocked
@@ -95,7 +104,7 @@ func LockUntilRequested(cluster string) (requested <-chan struct{}, unlock func(
 	var wg sync.WaitGroup
 	var waiting net.Conn
 	wg.Go(func() {
-		if conn, err := listener.Accept(); err == nil {
+		if conn, err := acceptRequest(listener, isDaemonUser); err == nil {
 			waiting = conn
 			close(wanted)
 		}
@@ -108,4 +117,20 @@ func LockUntilRequested(cluster string) (requested <-chan struct{}, unlock func(
 			_ = waiting.Close()
 		}
 	}, nil
+}
+
+// acceptRequest waits for a connection from a user who may end the guard process, and closes all
+// others. An abstract socket has no permissions, so any user can connect to it.
+func acceptRequest(l net.Listener, isDaemonUser func(uid uint32) bool) (net.Conn, error) {
+	for {
+		conn, err := l.Accept()
+		if err != nil {
+			return nil, err
+		}
+		peer, err := peercred.Of(conn.(*net.UnixConn))
+		if err == nil && (peer.Uid == 0 || peer.Uid == uint32(os.Geteuid()) || isDaemonUser(peer.Uid)) {
+			return conn, nil
+		}
+		_ = conn.Close()
+	}
 }
