@@ -165,7 +165,7 @@ func TestCheckUnprivilegedChange(t *testing.T) {
 	} {
 		doc := mustParse(t, text)
 		for _, username := range []string{api.Root, self.Username} {
-			if err := (Commands{}).authorize(none, doc, username); err != nil {
+			if err := (Commands{}).authorize(t.Context(), none, doc, username); err != nil {
 				t.Errorf("adding %s as privileged user %s = %v, want no error", name, username, err)
 			}
 		}
@@ -200,7 +200,8 @@ func TestCheckUnprivilegedChange(t *testing.T) {
 		"10.0.0.201/24": true,
 		"10.0.1.200/24": true,
 		"10.0.1.200/25": true,
-		"10.0.2.1/32":   true,
+		"10.0.1.200/32": true,
+		"10.0.2.1/32":   false,
 		"10.0.1.200/16": false,
 		"10.0.2.1/24":   false,
 		"{address: 10.0.1.200/24, interface: eth2}": false,
