@@ -104,6 +104,11 @@ var ioPackages = []packageSpec{
 		purpose: "rate limiting of log messages",
 	},
 	{
+		path:    "internal/util/fileperm",
+		layer:   layerIO,
+		purpose: "the users and groups that can replace a file, through its mode, ACL, directories or links",
+	},
+	{
 		path:    "internal/util/memlock",
 		layer:   layerIO,
 		purpose: "locking of the process and its database files in memory, so that page faults cannot pause it",
