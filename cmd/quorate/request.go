@@ -17,7 +17,7 @@ import (
 // in the help texts unmodified.
 var (
 	// defaultConfig is the configuration file that the packages install.
-	defaultConfig = "/etc/quorate/quorate.yaml"
+	defaultConfig = config.DefaultFile
 	defaultSocket = config.DefaultSocket
 )
 

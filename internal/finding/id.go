@@ -66,6 +66,7 @@ const (
 	Disk               ID = "disk"
 	Fabric             ID = "fabric"
 	Fence              ID = "fence"
+	FilePermissions    ID = "file-permissions"
 	FormerVIP          ID = "former-vip"
 	HostMismatch       ID = "host-mismatch"
 	InfiniBand         ID = "infiniband"

@@ -87,6 +87,7 @@ func Check(ctx context.Context, in io.Reader, file string) (Result, error) {
 		return r, nil
 	}
 	links, err = r.checkNode(cfg)
+	r.checkPermissions(findDaemon(cfg.Socket), cfg, file)
 	if r.OK {
 		// The doctor's probes cover these three, under the same ids. Other tests belong in checkNode.
 		r.checkFence(cfg)

@@ -40,7 +40,8 @@ func ExamineRunning(cfg *config.Config, st *fsm.State) doctor.Preflight {
 		file.CompareWithCluster(func(string) (*fsm.State, error) { return st, nil })
 	}
 	boot := examineBoot(os.DirFS("/"), cmp.Or(unitfile.Own(), unitfile.Daemon), active.Document)
-	return summarize(append(mergeWithActive(file.Findings, &active), boot...))
+	permissions := examinePermissions(thisProcess(), &active)
+	return summarize(slices.Concat(mergeWithActive(file.Findings, &active), boot, permissions))
 }
 
 // ExamineStopped examines cfg on a host whose daemon is not running.
@@ -57,7 +58,8 @@ func ExamineStopped(ctx context.Context, cfg *config.Config) doctor.Preflight {
 			file.Findings[i].Severity = finding.Broken
 		}
 	}
-	return summarize(mergeWithActive(file.Findings, cfg))
+	permissions := examinePermissions(findDaemon(cfg.Socket), cfg)
+	return summarize(append(mergeWithActive(file.Findings, cfg), permissions...))
 }
 
 // DescribeInvalid returns the findings for the errors of a file that the user has read. Unlike the
@@ -158,11 +160,16 @@ func summarize(all []Finding) (out doctor.Preflight) {
 			converted.Message += " (not in use on the node)"
 		}
 		if omitted := total[k] - maxFindingsPerKind; omitted > 0 && seen[k] == maxFindingsPerKind {
-			converted.Message += fmt.Sprintf(" (and at least %s)", humanize.Count(omitted, "similar finding"))
+			converted.Message += describeOmitted(omitted)
 		}
 		out.Findings = append(out.Findings, diagnose.EncodePreflight(converted))
 	}
 	return out
+}
+
+// describeOmitted returns the end of the last message in a list that was cut short by n findings.
+func describeOmitted(n int) string {
+	return fmt.Sprintf(" (and at least %s)", humanize.Count(n, "similar finding"))
 }
 
 // shortFinding returns a finding whose message and advice are those of e, limited in size.

@@ -366,7 +366,7 @@ var internalPackages = []packageSpec{
 		layer: layerInternal,
 		peerImports: []string{"internal/config", "internal/config/drift", "internal/config/installed",
 			"internal/doctor", "internal/doctor/collect", "internal/host/guard", "internal/host",
-			"internal/keepalived", "internal/doctor/diagnose"},
+			"internal/keepalived", "internal/doctor/diagnose", "internal/api"},
 		purpose: "validation of a configuration against the host that will run it",
 	},
 	{

@@ -83,6 +83,14 @@ var configCatalog = map[finding.ID]catalogEntry{
 		advice: "no action is needed if the setting is deliberate; `quorate check` on that node shows the details",
 		topic:  "configuration.md#validate-a-file",
 	},
+	finding.FilePermissions: {
+		cause: "A user other than root and the daemon's own can replace a node's configuration file, or a program " +
+			"that a health check or hook runs as root. `quorate check` and `quorate doctor` report this, but " +
+			"nothing is refused.",
+		impact: "that user may be able to run commands as root",
+		advice: "use `chown` or `chmod` as the message says, or install the file where only root can write",
+		topic:  "hooks.md#permissions-of-scripts",
+	},
 	finding.KeyFile: {
 		cause:  "The cluster key or a TLS file of a node is missing or unusable.",
 		impact: "the daemon cannot start; a running daemon keeps the keys that it has loaded",

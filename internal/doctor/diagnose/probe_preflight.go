@@ -31,7 +31,9 @@ func (e hostEvaluator) checkPreflight() {
 		if !known[found.ID] {
 			e.addPreflightFinding(e.Name, found)
 		}
-		if found.Severity != finding.Note && found.ID != finding.Boot || found.ID == finding.Unknown {
+		// These two do not contradict the statement that the files load and the programs exist.
+		isSeparate := found.ID == finding.Boot || found.ID == finding.FilePermissions
+		if found.Severity != finding.Note && !isSeparate || found.ID == finding.Unknown {
 			e.refuted[finding.Config] = true
 		}
 	}
