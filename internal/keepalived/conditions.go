@@ -39,8 +39,8 @@ func (t *translation) reportScriptConditions(fsys fs.FS, doc fsm.Document) {
 		n.reportRepeatedScripts()
 		n.reportScriptUser(fsys)
 		n.reportEnvironment(fsys)
-		n.report(n.global.scriptSecurity, Changed, "quorate does not check who can modify a script; let only root "+
-			"write to them")
+		n.report(n.global.scriptSecurity, Changed, "quorate runs a script even if another user can modify it; "+
+			"`quorate check` and `quorate doctor` warn about such scripts")
 	}
 }
 

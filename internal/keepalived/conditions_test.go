@@ -112,7 +112,7 @@ func TestReportedConditions(t *testing.T) {
 			host{conf: globals("script_user app db") + withScript("script /opt/s", "user app app")},
 		},
 		{
-			"who can modify",
+			"another user can modify",
 			host{conf: globals("enable_script_security") + check},
 			host{conf: globals("enable_script_security") + withScript(`script "pidof app"`)},
 		},
