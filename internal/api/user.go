@@ -5,8 +5,6 @@ import (
 	"os/user"
 	"strconv"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/quorate/quorate/internal/util/peercred"
 )
 
@@ -60,6 +58,3 @@ func peerUsername(conn *net.UnixConn) string {
 	}
 	return "uid " + uid
 }
-
-// PeerCredentials returns the process and user IDs of the other end of conn (SO_PEERCRED).
-func PeerCredentials(conn *net.UnixConn) (*unix.Ucred, error) { return peercred.Of(conn) }

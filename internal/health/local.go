@@ -6,16 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/util/regularfile"
 	"github.com/quorate/quorate/internal/util/subprocess"
 )
 
@@ -155,17 +153,11 @@ func fileProbe(c fsm.FileCheck) (probe, error) {
 		return nil, err
 	}
 	return func(context.Context) error {
-		// Without O_NONBLOCK, opening a named pipe would block until it has a writer.
-		f, err := os.OpenFile(c.Path, os.O_RDONLY|unix.O_NONBLOCK, 0)
+		f, err := regularfile.Open(c.Path)
 		if err != nil {
 			return err
 		}
 		defer f.Close()
-		if info, err := f.Stat(); err != nil {
-			return err
-		} else if mode := info.Mode(); !mode.IsRegular() {
-			return fmt.Errorf("%s is %s, want a regular file", c.Path, describeFileType(mode))
-		}
 		b, err := io.ReadAll(io.LimitReader(f, maxReadBytes))
 		if err != nil {
 			return err
@@ -175,16 +167,4 @@ func fileProbe(c fsm.FileCheck) (probe, error) {
 		}
 		return nil
 	}, nil
-}
-
-func describeFileType(mode fs.FileMode) string {
-	switch {
-	case mode.IsDir():
-		return "a directory"
-	case mode&fs.ModeNamedPipe != 0:
-		return "a pipe"
-	case mode&fs.ModeSocket != 0:
-		return "a socket"
-	}
-	return "a device"
 }

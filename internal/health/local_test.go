@@ -164,9 +164,9 @@ func TestFile(t *testing.T) {
 		"no match":       {fsm.FileCheck{Path: good, Match: "^0"}, `does not match "^0"`},
 		"missing":        {fsm.FileCheck{Path: dir + "/none"}, "no such file"},
 		"past the limit": {fsm.FileCheck{Path: long, Match: "needle"}, "read 65536 bytes"},
-		"pipe":           {fsm.FileCheck{Path: pipe}, "is a pipe, want a regular file"},
+		"pipe":           {fsm.FileCheck{Path: pipe}, "is a pipe, not a regular file"},
 		"directory":      {fsm.FileCheck{Path: dir}, "is a directory"},
-		"device":         {fsm.FileCheck{Path: "/dev/zero"}, "is a device"},
+		"device":         {fsm.FileCheck{Path: "/dev/zero"}, "is a character device"},
 		"procfs":         {fsm.FileCheck{Path: "/proc/self/stat", Match: "^[0-9]"}, ""},
 		"bad pattern":    {fsm.FileCheck{Path: good, Match: "["}, `match "["`},
 	} {

@@ -14,10 +14,10 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/config/installed"
 	"github.com/quorate/quorate/internal/unitfile"
+	"github.com/quorate/quorate/internal/util/peercred"
 	"github.com/quorate/quorate/internal/util/subprocess"
 )
 
@@ -43,7 +43,7 @@ func findDaemon(socket string) installed.Daemon {
 		return d
 	}
 	defer conn.Close()
-	cred, err := api.PeerCredentials(conn.(*net.UnixConn))
+	cred, err := peercred.Of(conn.(*net.UnixConn))
 	if err != nil {
 		return d
 	}

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorate/quorate/internal/api"
+	"github.com/quorate/quorate/internal/util/peercred"
 )
 
 // commandTimeout limits the run time of each external command.
@@ -90,7 +90,7 @@ func (col *collector) collectProcessInfo() (any, error) {
 	if err != nil {
 		return nil, fmt.Errorf("find the daemon's process: %w", err)
 	}
-	cred, err := api.PeerCredentials(conn.(*net.UnixConn))
+	cred, err := peercred.Of(conn.(*net.UnixConn))
 	conn.Close()
 	if err != nil {
 		return nil, err
