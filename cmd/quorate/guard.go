@@ -43,7 +43,7 @@ the command exits; "quorate release" removes it.`,
 			if err != nil {
 				return err
 			}
-			return guard.EnforceUntilDaemonStarts(ctx, blocklist, guard.NewStore(file, cfg), notifyReady)
+			return guard.EnforceUntilDaemonStarts(ctx, blocklist, notifyReady)
 		},
 	}
 	c.Flags().StringVar(&file, "config", file, "configuration file")

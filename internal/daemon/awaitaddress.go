@@ -107,5 +107,5 @@ func (w *AddressWait) blockVIPs(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return guard.EnforceUntilDaemonStarts(ctx, blocklist, guard.NewStore(w.cfg.Path(), w.cfg), func() {})
+	return guard.EnforceUntilDaemonStarts(ctx, blocklist, func() {})
 }

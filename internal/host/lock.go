@@ -4,12 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"sync"
 	"syscall"
 	"time"
-
-	"github.com/quorate/quorate/internal/util/peercred"
 )
 
 // LockFence acquires the exclusive right to change the cluster's fence and addresses in this
@@ -84,11 +81,8 @@ func requestGuardUnlock(cluster string) bool {
 
 // LockUntilRequested acquires the same lock as LockFence, for a guard process. When another process
 // requests the lock, the returned channel is closed, and that process waits for unlock to be
-// called. Requests count only if they come from root, from this process's user, or from a user for
-// whom isDaemonUser returns true.
-func LockUntilRequested(
-	cluster string, isDaemonUser func(uid uint32) bool,
-) (requested <-chan struct{}, unlock func(), err error) {
+// called.
+func LockUntilRequested(cluster string) (requested <-chan struct{}, unlock func(), err error) {
 	lockListener, err := listenFenceLock(cluster)
 	if errors.Is(err, syscall.EADDRINUSE) {
 		return nil, nil, ErrFenceLocked
@@ -104,7 +98,7 @@ func LockUntilRequested(
 	var wg sync.WaitGroup
 	var waiting net.Conn
 	wg.Go(func() {
-		if conn, err := acceptRequest(listener, isDaemonUser); err == nil {
+		if conn, err := listener.Accept(); err == nil {
 			waiting = conn
 			close(wanted)
 		}
@@ -117,20 +111,4 @@ func LockUntilRequested(
 			_ = waiting.Close()
 		}
 	}, nil
-}
-
-// acceptRequest waits for a connection from a user who may end the guard process, and closes all
-// others. An abstract socket has no permissions, so any user can connect to it.
-func acceptRequest(l net.Listener, isDaemonUser func(uid uint32) bool) (net.Conn, error) {
-	for {
-		conn, err := l.Accept()
-		if err != nil {
-			return nil, err
-		}
-		peer, err := peercred.Of(conn.(*net.UnixConn))
-		if err == nil && (peer.Uid == 0 || peer.Uid == uint32(os.Geteuid()) || isDaemonUser(peer.Uid)) {
-			return conn, nil
-		}
-		_ = conn.Close()
-	}
 }

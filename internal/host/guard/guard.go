@@ -161,12 +161,12 @@ const recheckInterval = 5 * time.Second
 // EnforceUntilDaemonStarts blocks the addresses in b from boot until the daemon starts. Unlike
 // EnforceOnce, it also covers interfaces and addresses that appear in the meantime. It calls ready
 // once all existing ones are covered. It returns when the daemon requests the fence lock or ctx is
-// cancelled, and leaves the fence attached. The owners of store tell it which user the daemon runs as.
-func EnforceUntilDaemonStarts(ctx context.Context, b Blocklist, store Store, ready func()) error {
+// cancelled, and leaves the fence attached.
+func EnforceUntilDaemonStarts(ctx context.Context, b Blocklist, ready func()) error {
 	if b.IsEmpty() {
 		return nil
 	}
-	requested, unlock, err := host.LockUntilRequested(b.Cluster, store.isOwnedBy)
+	requested, unlock, err := host.LockUntilRequested(b.Cluster)
 	if errors.Is(err, host.ErrFenceLocked) {
 		return nil
 	}
