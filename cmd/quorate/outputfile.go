@@ -21,19 +21,39 @@ import (
 func writeOutputFile(cmd *cobra.Command, path string, data []byte) error {
 	info, err := os.Stat(path)
 	if err != nil {
+		if link, err := os.Lstat(path); err == nil && isOtherUsers(link) {
+			return errors.New("it is another user's symbolic link to a missing file; remove it, or name another path")
+		}
 		return durable.Replace(path, data, 0o600) // creates the file, or reports the error
 	}
 	stream := ownStreamAt(cmd, path, info)
 	switch {
 	case stream != nil && info.Mode().Type() != fs.ModeDevice:
+		restrictNewFile(stream, info)
 		return writeToStream(cmd, stream, data)
 	case info.Mode().IsRegular():
 		return durable.Replace(path, data, 0o600)
+	case info.Mode().Type() == fs.ModeNamedPipe && isOtherUsers(info):
+		return errors.New("it is another user's pipe; if you trust its reader, redirect /dev/stdout to it")
 	case isPipeOrCharDevice(info):
 		return writeInto(path, data)
 	}
 	return fmt.Errorf("it is %s; name a regular file, a pipe or a character device",
 		regularfile.DescribeType(info.Mode()))
+}
+
+// isOtherUsers reports whether a file belongs to neither root nor this process's user. In a directory such
+// as /tmp, that user may have placed a pipe to read the data, or a link to have root create a file elsewhere.
+func isOtherUsers(info fs.FileInfo) bool {
+	owner := info.Sys().(*syscall.Stat_t).Uid
+	return owner != 0 && owner != uint32(os.Geteuid())
+}
+
+// restrictNewFile sets mode 0600 if the stream is a file that the shell has just created or truncated.
+func restrictNewFile(stream io.Writer, info fs.FileInfo) {
+	if info.Mode().IsRegular() && info.Size() == 0 {
+		_ = termui.Raw(stream).(*os.File).Chmod(0o600) // fails if the file is another user's
+	}
 }
 
 // ownStreamAt returns the command's stdout or stderr if path, whose target is info, leads to it, and
@@ -88,6 +108,9 @@ func writeInto(path string, data []byte) error {
 	}
 	if err == nil {
 		_, err = f.Write(data)
+	}
+	if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
+		err = pathErr.Err // the caller names the path
 	}
 	return errors.Join(err, f.Close())
 }

@@ -142,3 +142,35 @@ func TestOutputToDevice(t *testing.T) {
 		}
 	})
 }
+
+func TestOutputToNewStdoutFileIsPrivate(t *testing.T) {
+	forEachFileCommand(t, func(t *testing.T, c fileCommand) {
+		stdout := must.Get(os.Create(filepath.Join(t.TempDir(), "out")))(t)
+		defer stdout.Close()
+		must.Do(t, stdout.Chmod(0o644))
+		code := execute(t.Context(), c.to(linkTo(t, stdout)), stdout, io.Discard)
+		if mode := must.Get(stdout.Stat())(t).Mode(); code != exitOK || mode != 0o600 {
+			t.Errorf("after >, exit %d and mode %v; want exit 0 and mode 0600", code, mode)
+		}
+	})
+}
+
+func TestOutputRefusesOtherUsersPipeAndLink(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("needs root, to give files to another user")
+	}
+	forEachFileCommand(t, func(t *testing.T, c fileCommand) {
+		dir := t.TempDir()
+		pipe, link := filepath.Join(dir, "pipe"), filepath.Join(dir, "link")
+		must.Do(t, unix.Mkfifo(pipe, 0o666))
+		reader := must.Get(os.OpenFile(pipe, os.O_RDWR, 0))(t) // a wrong write must not block
+		defer reader.Close()
+		must.Do(t, os.Symlink("target", link))
+		for _, path := range []string{pipe, link} {
+			must.Do(t, os.Lchown(path, 64001, 64001))
+			if code, _, stderr := quorate(t, c.to(path)...); code != exitFailed || !strings.Contains(stderr, "another user's") {
+				t.Errorf("writing to %s: exit %d, stderr %q; want exit 1 and a refusal", path, code, stderr)
+			}
+		}
+	})
+}
