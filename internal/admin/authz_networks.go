@@ -73,10 +73,11 @@ func (k knownNetworks) addSubnet(link string, p netip.Prefix) {
 	k.all.add(p)
 }
 
-// hasVIP reports whether the address of p is already a VIP, with the same or a wider prefix. The
-// prefix matters even with noprefixroute, because the kernel still claims its broadcast address.
+// hasVIP reports whether p is already a VIP, or is the /32 or /128 of one. Any other change of the prefix
+// length matters even with noprefixroute, because the kernel claims the subnet's broadcast address.
 func (k knownNetworks) hasVIP(p netip.Prefix) bool {
-	return slices.ContainsFunc(k.vips[p.Addr()], func(vip netip.Prefix) bool { return vip.Bits() <= p.Bits() })
+	same := k.vips[p.Addr()]
+	return slices.Contains(same, p) || p.IsSingleIP() && len(same) > 0
 }
 
 // A prefixSet is a set of subnets.

@@ -48,6 +48,7 @@ func TestCheckVIPNetworks(t *testing.T) {
 		"addresses: [198.51.100.2/24], interface: eth0":                false,
 		"addresses: [198.51.100.1/24], interface: eth0":                false,
 		"addresses: [{address: 198.51.100.1/16, noprefixroute: true}]": false,
+		"addresses: [{address: 198.51.100.1/30, noprefixroute: true}]": false,
 	} {
 		doc := mustParse(t, "vips: {web: {"+group+"}}")
 		for host, links := range hosts {
