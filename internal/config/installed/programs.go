@@ -19,7 +19,7 @@ var (
 	// interpreterName matches the programs, other than shells, whose first operand is a script.
 	interpreterName = regexp.MustCompile(`^(?:python|perl|ruby|php|lua|node)[\d.]*$`)
 	// inlineCode matches the options with which an interpreter takes no script file.
-	inlineCode = regexp.MustCompile(`^-[a-zA-Z]*[ceEmr]$`)
+	inlineCode = regexp.MustCompile(`^-[a-zA-Z]*[cemr]$`)
 	// shellCode matches the option -c of a shell, which may be combined with others.
 	shellCode = regexp.MustCompile(`^-[a-z]*c[a-z]*$`)
 	// commandPrefixes are the words of a shell that are followed by a command.
@@ -35,10 +35,11 @@ type wrapper struct {
 var wrappers = map[string]wrapper{
 	"env":     {valueOptions: []string{"-u", "-C"}},
 	"flock":   {valueOptions: []string{"-w", "-E"}, operands: 1},
+	"ionice":  {valueOptions: []string{"-c", "-n"}},
 	"nice":    {valueOptions: []string{"-n"}},
 	"nohup":   {},
 	"setsid":  {},
-	"timeout": {valueOptions: []string{"-k", "-s"}, operands: 1},
+	"timeout": {valueOptions: []string{"-k", "-s", "--kill-after", "--signal"}, operands: 1},
 }
 
 // command returns the part of the wrapper's arguments that it runs.
@@ -102,8 +103,11 @@ func (f programFinder) inArguments(argv []string) []string {
 	switch {
 	case name == "eval":
 		return f.inShellText(strings.Join(args, " "))
-	case name == "sudo" && len(args) > 0 && !strings.HasPrefix(args[0], "-"): // an option may select another user
-		return f.inCommand(args)
+	case name == "sudo":
+		// Any option but -n may select another user.
+		if options, command := splitOptions(args); len(options) == 0 || slices.Equal(options, []string{"-n"}) {
+			return f.inCommand(command)
+		}
 	case name == "." || name == "source" || shellName.FindString(name) == name:
 		options, operands := splitOptions(args, "-o", "-eo", "-euo")
 		if len(operands) > 0 && slices.ContainsFunc(options, shellCode.MatchString) {
@@ -111,7 +115,7 @@ func (f programFinder) inArguments(argv []string) []string {
 		}
 		return scriptOperand(operands)
 	case interpreterName.MatchString(name):
-		if options, operands := splitOptions(args); !slices.ContainsFunc(options, inlineCode.MatchString) {
+		if options, operands := splitOptions(args, "-W"); !slices.ContainsFunc(options, inlineCode.MatchString) {
 			return scriptOperand(operands)
 		}
 	}

@@ -39,7 +39,7 @@ func (d Daemon) Replaceable(doc fsm.Document) []config.Problem {
 			return
 		}
 		reported[resolved] = true
-		who, fix := describeWriters(writers)
+		who, fix := describeWriters(writers, resolved)
 		p.add(key, fmt.Sprintf("%s %s can be replaced by %s", subject, file, who), "", fix)
 	}
 	examine("", d.ConfigFile, "the configuration file")
@@ -68,8 +68,8 @@ func runsAsRoot(userName string) bool {
 	return err == nil && u.Uid == "0"
 }
 
-// describeWriters returns who can replace a file, and how to prevent that.
-func describeWriters(writers []fileperm.Writer) (who, fix string) {
+// describeWriters returns who can replace a file, and how to prevent that. The file's path has no links.
+func describeWriters(writers []fileperm.Writer, file string) (who, fix string) {
 	var names, commands []string
 	for _, w := range writers[:min(len(writers), maxWriters)] {
 		name, command := describeWriter(w)
@@ -82,7 +82,11 @@ func describeWriters(writers []fileperm.Writer) (who, fix string) {
 	if omitted := len(writers) - maxWriters; omitted > 0 {
 		who += ", and through " + humanize.Count(omitted, "more permission")
 	}
-	// Changing a directory is not always an option: it may be somebody's home.
+	ownsDirectory := func(w fileperm.Writer) bool { return w.Kind == fileperm.Owner && w.Path != file }
+	if slices.ContainsFunc(writers, ownsDirectory) { // chown would lock a user out of a home directory
+		return who, "install the file where only root can write, or give it and its directories to root " +
+			"if no other user needs them"
+	}
 	return who, "run " + strings.Join(commands, " and ") + ", or install the file where only root can write"
 }
 
