@@ -87,7 +87,8 @@ func (b nodeBootstrap) renderValidConfig(template []byte, name string, peers []s
 		if readErr != nil {
 			return text // the daemon reports the error
 		}
-		slog.Error("the ConfigMap is invalid; using its last valid version", "configmap", configConfigMap, "error", err)
+		slog.Error("the ConfigMap is invalid; using its last valid version", "configmap", configConfigMap,
+			"error", config.WithoutSecrets(err))
 		return renderNodeConfig(saved, name, peers)
 	}
 	if !bytes.Equal(saved, template) {
