@@ -113,7 +113,7 @@ func (col *collector) redactedState() (*fsm.State, error) {
 func (col *collector) runDoctor() (api.DoctorResponse, error) {
 	s, err := col.Client.Doctor(col.ctx, api.DoctorRequest{Full: true})
 	if err == nil || col.configErr != nil {
-		removeProgramOutput(&s)
+		removeProgramOutput(s.Answers)
 		return s, err
 	}
 	s.Report, err = admin.DiagnoseHost(col.ctx, col.config, col.Version, err)
@@ -121,13 +121,10 @@ func (col *collector) runDoctor() (api.DoctorResponse, error) {
 	return s, err
 }
 
-// removeProgramOutput removes the output of health checks from a doctor's report. A program can print
+// removeProgramOutput removes the output of health checks from the nodes' replies. A program can print
 // anything, and the bundle confines its output to the log.
-func removeProgramOutput(s *api.DoctorResponse) {
-	for i, f := range s.Report.Findings {
-		s.Report.Findings[i].Message = nodestatus.ParseReleasedFailure(f.Message).Text
-	}
-	for _, a := range s.Answers {
+func removeProgramOutput(replies []doctor.Reply) {
+	for _, a := range replies {
 		if a.Facts != nil && a.Facts.Status != nil {
 			*a.Facts.Status = a.Facts.Status.WithoutOutput()
 		}
