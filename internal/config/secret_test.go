@@ -78,7 +78,7 @@ func TestWithoutSecrets(t *testing.T) {
 		_, full := Host{}.Parse("f", []byte(header+c.text))
 		err := WithoutSecrets(fmt.Errorf("load: %w", full))
 		got := fmt.Sprint(err)
-		if !strings.HasPrefix(got, c.want) || !strings.HasSuffix(got, "run `quorate check f` for details") {
+		if !strings.HasPrefix(got, c.want) || !strings.HasSuffix(got, "run `quorate check` on the file for details") {
 			t.Errorf("the redacted error for %q is %q, want %q, and a pointer to quorate check", c.text, got, c.want)
 		}
 		if wrapped := errors.Join(err, errors.New("more")); WithoutSecrets(wrapped) != wrapped {

@@ -44,7 +44,7 @@ func RedactError(e *Error) *Error {
 		Column: e.Column,
 		Path:   resolvePath(e.Path).known,
 		Text:   redact.Quoted(e.Text),
-		Hint:   "run `quorate check " + e.File + "` for details",
+		Hint:   "run `quorate check` on the file for details",
 	}
 }
 

@@ -106,7 +106,15 @@ func sendRequest(ctx context.Context, c fsm.HTTPCheck, target *url.URL) (*http.R
 	case hasResponded.Load():
 		return nil, nil, responseError(ctx, err)
 	}
-	return nil, nil, netError(ctx, err)
+	return nil, nil, connectError(ctx, target, err)
+}
+
+// connectError is like netError, but does not name a host that may be a part of a password.
+func connectError(ctx context.Context, target *url.URL, err error) error {
+	if lookup, ok := errors.AsType[*net.DNSError](err); ok && redact.HostMayBeSecret(target) {
+		err = fmt.Errorf("look up the URL's host: %s; if its credentials contain /, ? or #, percent-encode them", lookup.Err)
+	}
+	return netError(ctx, err)
 }
 
 // responseError is like netError for an error in reading a response, and omits the bytes that the error

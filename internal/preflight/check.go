@@ -48,6 +48,8 @@ type Result struct {
 	Links         []config.Link
 	FenceAttached string // tcx or clsact; empty if that could not be determined
 	Witness       WitnessLatency
+
+	quotingNotes []string // those of Notes that quote the file
 }
 
 // Check validates a configuration file. If file is "-", the configuration is read from in. Problems
@@ -100,6 +102,7 @@ func Check(ctx context.Context, in io.Reader, file string) (Result, error) {
 // checkSettings adds the notes and warnings that do not depend on the host.
 func (r *Result) checkSettings(cfg *config.Config) {
 	r.Notes = slices.Clone(cfg.Taken)
+	r.quotingNotes = cfg.Taken
 	// A large cluster is no fault, unlike a pair without a witness, for which cfg has a warning.
 	if p, found := config.BootstrapProblem(cfg); found && len(cfg.Peers) > 2 {
 		r.Notes = append(r.Notes, "this file is only for a cluster that already exists: "+p.Text)

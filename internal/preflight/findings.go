@@ -58,10 +58,10 @@ func (r *Result) addWarnings(id finding.ID, all ...*config.Error) {
 	}
 }
 
-// WithoutSecrets returns r for a reader who may not see the file. It omits the notes, which quote
-// values in full.
+// WithoutSecrets returns r for a reader who may not see the file. It omits the notes on how
+// values were interpreted, which quote them in full.
 func (r Result) WithoutSecrets() Result {
-	r.Notes = nil
+	r.Notes = slicesx.Difference(r.Notes, r.quotingNotes)
 	r.Findings = slicesx.Map(r.Findings, func(f Finding) Finding {
 		f.Detail = config.RedactError(f.Detail)
 		f.Message = f.Detail.Error()

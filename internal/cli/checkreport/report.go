@@ -26,7 +26,7 @@ type Report struct {
 	Errors   config.Errors `json:"errors"` // all errors that were found
 	// The errors and warnings with their ids; absent if there are none.
 	Findings []findingJSON `json:"findings,omitempty"`
-	// What the daemon will do; absent if there are errors.
+	// What the daemon will do; absent if there are errors, or if the output goes to the journal.
 	Plan *Plan `json:"plan,omitempty"`
 }
 

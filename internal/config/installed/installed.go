@@ -53,7 +53,7 @@ func (p *problemList) checkProgram(path string, argv []string, loadSandbox func(
 			"move it to /usr/local/bin, because the daemon's systemd sandbox hides /root and /home (ProtectHome)")
 	case errors.Is(err, fs.ErrNotExist) && name != argv[0]:
 		p.add(path, "no such program on this host", name,
-			"the path contains a space; if arguments follow it, separate them with commas")
+			"if the path includes arguments, make each of them a separate list item")
 	case errors.Is(err, fs.ErrNotExist):
 		p.add(path, "no such program on this host", name, "install it, or correct the path")
 	case err != nil:

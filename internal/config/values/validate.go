@@ -108,6 +108,17 @@ func CheckSocketPath(s string) (text, hint string) {
 	return CheckPath(s)
 }
 
+// clusterKey matches the text of a cluster key, which begins with a slash in one of 64 cases.
+var clusterKey = regexp.MustCompile(`^[A-Za-z0-9+/]{43}=$`)
+
+// CheckKeyFile is like CheckPath, but rejects a key in place of its file. Messages quote a path.
+func CheckKeyFile(s string) (text, hint string) {
+	if clusterKey.MatchString(s) {
+		return "is a key, but must be the path of a file", "save the key in a file, and use that file's path"
+	}
+	return CheckPath(s)
+}
+
 // CheckArgument validates one word of a command. If the word is the program, it must be an absolute
 // path, so that it does not depend on the daemon's working directory or environment.
 func CheckArgument(s string, isProgram bool) (text, hint string) {
@@ -324,7 +335,7 @@ func CheckRegexp(s string) (text, hint string) {
 	}
 	_, err := regexp.Compile(s)
 	if invalid, ok := errors.AsType[*syntax.Error](err); ok { // Compile returns no other kind of error
-		return fmt.Sprintf("must be a regular expression (RE2): %s: %q", invalid.Code, invalid.Expr),
+		return "must be a regular expression (RE2): " + invalid.Code.String(), "correct `" + invalid.Expr + "`: " +
 			`escape a literal ()[]{}.*+?|^$\ with a backslash, and put the expression in single quotes`
 	}
 	return "", ""

@@ -88,7 +88,7 @@ func (r *Redactor) redactField(f reflect.StructField, v reflect.Value) reflect.V
 // individual parts, so that Scrub can replace them in text.
 func (r *Redactor) redactURL(text string) string {
 	u, err := url.Parse(text)
-	if err != nil || u.Host == "" {
+	if err != nil || u.Host == "" || HostMayBeSecret(u) {
 		return r.Placeholder(text)
 	}
 	for _, part := range append(strings.Split(u.Path, "/"), u.RawQuery) {

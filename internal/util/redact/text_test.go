@@ -20,6 +20,8 @@ func TestProgram(t *testing.T) {
 	for path, want := range map[string]string{
 		"/usr/bin/check":              "/usr/bin/check",
 		"/usr/bin/check --password x": "/usr/bin/check …",
+		"/usr/bin/check,x":            "/usr/bin/check …",
+		"/usr/bin/check--password=x":  "/usr/bin/check--password …",
 		"/usr/bin/check\u00a0x":       "/usr/bin/check …",
 	} {
 		if got := Program(path); got != want {

@@ -65,7 +65,7 @@ func startError(j Job, err error) error {
 	case errors.Is(err, fs.ErrNotExist) && fileExists(j.Argv[0]):
 		advice = "the file exists, but its interpreter (the #! line) or dynamic loader does not; install that"
 	case errors.Is(err, fs.ErrNotExist) && redact.Program(j.Argv[0]) != j.Argv[0]:
-		advice = "the path contains a space; if arguments follow it, separate them with commas"
+		advice = "it does not exist on this node; if the path includes arguments, make each of them a separate list item"
 	case errors.Is(err, fs.ErrNotExist):
 		advice = "it does not exist on this node; install it, or correct the path"
 	case errors.Is(err, syscall.EPERM) && j.User != "":

@@ -41,12 +41,15 @@ func (c *cluster) failChecksAndHooks(t *testing.T) {
 	c.awaitStatus(t, c.n1, `"quorum":true`, "malformed HTTP response", "malformed HTTP status code",
 		"redirect to https://example.org", "redirect to another path", "check header: malformed",
 		"check folded: malformed", "bad Content-Length", "check trailer: after 0 bytes", "the body does not match",
-		"check plaintext: tls", "connection refused", "check program: exit status 1", "separate them with commas",
-		"does not exist", "was killed")
+		"check plaintext: tls", "connection refused", "check program: exit status 1", "a separate list item",
+		"install it", "was killed", "percent-encode")
 	c.awaitLog(t, c.n1.Process(), "retype or remove", "hook failed", "role check fails", "OUTPUT")
 	c.await(t, "/v1/events of n1", func() []byte { return fetch(c.n1.Host, "/v1/events") }, "before_active")
 	c.reload(t, c.n1)
 	c.awaitLog(t, c.n1.Process(), "reloaded the configuration file")
+	if report := string(c.checkEverything(t)["doctor.txt"]); !strings.Contains(report, "check slow: ") {
+		t.Errorf("doctor.txt lacks the last failing health check, want only the output of programs removed:\n%s", report)
+	}
 }
 
 // refusePeers starts a node with another cluster key, a node with a revoked witness token, and a VRRP
@@ -103,6 +106,7 @@ func (c *cluster) damageKeyFiles(t *testing.T) {
 var invalidLines = [][2]string{
 	{`witness: 10.0.0.3:`, "witness: 10.0.0.30:"},
 	{`, password: (\w+)}\n`, ", password:$1}\n"},
+	{`key_file: \S+`, "key_file: /" + markerPrefix + strings.Repeat("A", 36) + "="},
 	{`http: http://`, "http: htp://"},
 	{`(url: 'http://\w+:\w+)@`, "$1"},
 	{`(\[\S+, --password=\w+), (\w+)\]`, "$1, @$2]"},

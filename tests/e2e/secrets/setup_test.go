@@ -165,7 +165,8 @@ var publicPaths = []string{
 }
 
 // checkEverything searches the HTTP ports and the logs of the three hosts, and a support bundle of n1.
-func (c *cluster) checkEverything(t *testing.T) {
+// It returns the files of that bundle.
+func (c *cluster) checkEverything(t *testing.T) map[string][]byte {
 	t.Helper()
 	for _, h := range []*lab.Host{c.n1.Host, c.n2.Host, c.witness.Host} {
 		for _, path := range publicPaths {
@@ -183,6 +184,7 @@ func (c *cluster) checkEverything(t *testing.T) {
 	for name, text := range files {
 		c.check(t, name+" in the support bundle", text)
 	}
+	return files
 }
 
 func (c *cluster) collectBundle(t *testing.T) map[string][]byte {

@@ -26,6 +26,7 @@ checks:
   body: {http: {url: "http://SECRET:SECRET@127.0.0.1:8008/SECRET?token=SECRET", match: "^ok"}}
   plaintext: {http: "https://SECRET:SECRET@127.0.0.1:8000/SECRET?token=SECRET"}
   refused: {http: "http://:8099/SECRET?token=SECRET"}
+  unescaped: {http: "http://me:P@SECRET..invalid#SECRET@127.0.0.1:8000/"} # not a name, so no query is sent
   program:
     command: [DIR/fail, --password=SECRET, SECRET]
   weighted: {command: {argv: [DIR/fail, SECRET], user: root}, weight: -10}
@@ -45,7 +46,7 @@ vips:
     addresses: [10.0.0.200/24]
     placement: priority
     checks: [raw, status, redirect, relative, header, folded, length, trailer, body, plaintext, refused,
-      program, weighted, oneline, pasted, missing, commas, slow]
+      unescaped, program, weighted, oneline, pasted, missing, commas, slow]
     vrrp:
       id: 51
       version: 2
