@@ -40,24 +40,27 @@ type badInput struct {
 	old, new string // a replacement in validConfig; empty for none
 	setup    func(t *testing.T, h *lab.Host, dir string)
 	want     []string // substrings of the error message; DIR stands for the case's directory
+	// quoted has text from the file, which quorate check must show and the daemon must not log.
+	quoted string
 }
 
 var badInputs = []badInput{
 	{name: "unknown key", old: "socket:", new: "sockett:",
-		want: []string{"DIR/q.yaml:7:1", "sockett", "socket"}},
+		want: []string{"DIR/q.yaml:7:1", "unknown key", "quorate check"}, quoted: "sockett: unknown key; did you mean socket?"},
 	{name: "wrong type", old: "cluster: demo", new: "cluster: [demo]",
 		want: []string{"DIR/q.yaml:1:10", "cluster"}},
 	{name: "bad duration", old: "cluster: demo", new: "cluster: demo\nlease: fast",
-		want: []string{"DIR/q.yaml:2:8", "lease", "fast"}},
+		want: []string{"DIR/q.yaml:2:8", "lease"}, quoted: "got fast"},
 	{name: "not yaml", old: "vips:", new: "vips: {",
 		want: []string{"DIR/q.yaml:"}},
 	{name: "duplicate key", old: "node: n1", new: "node: n1\nnode: n2",
 		want: []string{"DIR/q.yaml:3:1", "node"}},
 	{
-		name: "duplicate router id",
-		old:  "    vrrp: {id: 51}",
-		new:  "    vrrp: {id: 51}\n  db:\n    addresses: [10.0.0.201/24]\n    interface: eth0\n    vrrp: {id: 51}",
-		want: []string{"DIR/q.yaml:16:16", "51", "vips.web.vrrp.id", "line 12"},
+		name:   "duplicate router id",
+		old:    "    vrrp: {id: 51}",
+		new:    "    vrrp: {id: 51}\n  db:\n    addresses: [10.0.0.201/24]\n    interface: eth0\n    vrrp: {id: 51}",
+		want:   []string{"DIR/q.yaml:16:16", "vips.web.vrrp.id", "line 12"},
+		quoted: "got 51",
 	},
 	{name: "address not on this host", old: "address: 10.0.0.1:7950", new: "address: 10.0.0.2:7950",
 		want: []string{"DIR/q.yaml:3:", "10.0.0.2", "10.0.0.1", "not an address of this host"}},
@@ -124,7 +127,14 @@ func TestBadInput(t *testing.T) {
 			if tt.setup != nil {
 				tt.setup(t, h, dir)
 			}
-			checkRefusesToRun(t, h, binary, dir, tt.want)
+			log := checkRefusesToRun(t, h, binary, dir, tt.want)
+			if tt.quoted == "" {
+				return
+			}
+			_, err := lab.RunCLIOn(t.Context(), h, binary, "check", filepath.Join(dir, "q.yaml"))
+			if strings.Contains(log, tt.quoted) || !strings.Contains(fmt.Sprint(err), tt.quoted) {
+				t.Errorf("quorate run printed %q, and quorate check returned %v; want %q only in the latter", log, err, tt.quoted)
+			}
 		})
 	}
 	t.Run("data_dir_in_use", func(t *testing.T) {
@@ -177,7 +187,7 @@ func writeDaemonFiles(t *testing.T, binary string, tt badInput) (dir string) {
 	return dir
 }
 
-func checkRefusesToRun(t *testing.T, h *lab.Host, binary, dir string, want []string) {
+func checkRefusesToRun(t *testing.T, h *lab.Host, binary, dir string, want []string) (log string) {
 	t.Helper()
 	p, err := h.Start(lab.Command{
 		Name: filepath.Base(dir),
@@ -207,4 +217,5 @@ func checkRefusesToRun(t *testing.T, h *lab.Host, binary, dir string, want []str
 	if _, err := os.Lstat(filepath.Join(dir, "sock")); err == nil && !strings.Contains(got, "not a socket") {
 		t.Error("after the failed start, the API socket exists, want it removed")
 	}
+	return got
 }
