@@ -12,7 +12,7 @@ vip=10.0.0.200
 ls "$dist"/quorate_*_amd64.deb >/dev/null 2>&1 || { echo "$dist has no packages: run make package first" >&2; exit 1; }
 
 if [ "${INSIDE:-}" != yes ]; then
-	[ -e "$image/release" ] || tests/tools/vm/image.sh "${DEBIAN:-bookworm}" "$image" # shared with make vm
+	[ -e "$image/release" ] || tests/tools/vm/image.sh "$image" "${DEBIAN:-bookworm}" # shared with make vm
 	# All processes, mounts and interfaces are cleaned up with their namespaces.
 	INSIDE=yes exec unshare --mount --net --pid --fork --mount-proc "$0" "$dist"
 fi
