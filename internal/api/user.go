@@ -4,8 +4,9 @@ import (
 	"net"
 	"os/user"
 	"strconv"
+	"time"
 
-	"github.com/quorate/quorate/internal/util/peercred"
+	"golang.org/x/sys/unix"
 )
 
 // Root is the name of the superuser, who has full access.
@@ -45,7 +46,7 @@ func (c userConn) RemoteAddr() net.Addr { return &net.UnixAddr{Name: c.user, Net
 // peerUsername returns the name of the user who opened conn, according to the kernel. If the user
 // has no name, it returns "uid N".
 func peerUsername(conn *net.UnixConn) string {
-	cred, err := peercred.Of(conn)
+	cred, err := peerCredentials(conn)
 	if err != nil {
 		return "unknown"
 	}
@@ -57,4 +58,29 @@ func peerUsername(conn *net.UnixConn) string {
 		return u.Username
 	}
 	return "uid " + uid
+}
+
+// ListenerCredentials returns the process and user IDs of the process that listens on a Unix socket.
+// It sends no request, so it works even if that process hangs.
+func ListenerCredentials(socket string) (*unix.Ucred, error) {
+	conn, err := net.DialTimeout("unix", socket, time.Second)
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close()
+	return peerCredentials(conn.(*net.UnixConn))
+}
+
+// peerCredentials returns the process and user IDs of the other end of conn (SO_PEERCRED).
+func peerCredentials(conn *net.UnixConn) (cred *unix.Ucred, err error) {
+	raw, err := conn.SyscallConn()
+	if err != nil {
+		return nil, err
+	}
+	if ctrlErr := raw.Control(func(fd uintptr) {
+		cred, err = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED)
+	}); ctrlErr != nil {
+		return nil, ctrlErr
+	}
+	return cred, err
 }

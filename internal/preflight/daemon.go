@@ -5,19 +5,17 @@ package preflight
 import (
 	"fmt"
 	"io/fs"
-	"net"
 	"os"
 	"os/user"
 	"path"
 	"strconv"
 	"strings"
 	"syscall"
-	"time"
 
+	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/config/installed"
 	"github.com/quorate/quorate/internal/unitfile"
-	"github.com/quorate/quorate/internal/util/peercred"
 	"github.com/quorate/quorate/internal/util/subprocess"
 )
 
@@ -38,12 +36,7 @@ func findDaemon(socket string) installed.Daemon {
 		return d
 	}
 	d.UID = info.Sys().(*syscall.Stat_t).Uid // known even to a user who may not connect
-	conn, err := net.DialTimeout("unix", socket, time.Second)
-	if err != nil {
-		return d
-	}
-	defer conn.Close()
-	cred, err := peercred.Of(conn.(*net.UnixConn))
+	cred, err := api.ListenerCredentials(socket)
 	if err != nil {
 		return d
 	}

@@ -124,11 +124,6 @@ var ioPackages = []packageSpec{
 		purpose: "nftables tables that survive being saved, and are restored after any change",
 	},
 	{
-		path:    "internal/util/peercred",
-		layer:   layerIO,
-		purpose: "the process and user at the other end of a Unix socket",
-	},
-	{
 		path:    "internal/util/redact",
 		layer:   layerIO,
 		purpose: "removal of secrets from output, driven by struct tags",

@@ -5,14 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"time"
 
-	"github.com/quorate/quorate/internal/util/peercred"
+	"github.com/quorate/quorate/internal/api"
 )
 
 // commandTimeout limits the run time of each external command.
@@ -86,14 +85,9 @@ func (col *collector) collectJournal() (any, error) {
 // collectProcessInfo returns the /proc files of each thread of the process that listens on the
 // socket. It works even if the process hangs.
 func (col *collector) collectProcessInfo() (any, error) {
-	conn, err := net.DialTimeout("unix", col.Socket, time.Second)
+	cred, err := api.ListenerCredentials(col.Socket)
 	if err != nil {
 		return nil, fmt.Errorf("find the daemon's process: %w", err)
-	}
-	cred, err := peercred.Of(conn.(*net.UnixConn))
-	conn.Close()
-	if err != nil {
-		return nil, err
 	}
 	var files []string
 	for _, name := range processFiles {
