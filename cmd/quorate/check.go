@@ -117,10 +117,12 @@ func printCheckFindings(cmd *cobra.Command, result preflight.Result) error {
 }
 
 func printCheck(cmd *cobra.Command, result preflight.Result, disks timing.Disks, withPlan bool) error {
-	r := checkreport.New(result, disks)
-	if isJournal(cmd.OutOrStdout()) {
+	toJournal := isJournal(cmd.OutOrStdout())
+	if toJournal {
 		result = result.WithoutSecrets()
-		r = checkreport.New(result, disks)
+	}
+	r := checkreport.New(result, disks)
+	if toJournal {
 		r.Plan = nil // has the URLs of the health checks
 	}
 	err := printResult(cmd, r, func(p *termui.Page) {
