@@ -21,7 +21,7 @@ import (
 func writeOutputFile(cmd *cobra.Command, path string, data []byte) error {
 	info, err := os.Stat(path)
 	if err != nil {
-		if link, err := os.Lstat(path); err == nil && isOtherUsers(link) {
+		if link, err := os.Lstat(path); err == nil && belongsToOtherUser(link) {
 			return errors.New("it is another user's symbolic link to a missing file; remove it, or name another path")
 		}
 		return durable.Replace(path, data, 0o600) // creates the file, or reports the error
@@ -33,7 +33,7 @@ func writeOutputFile(cmd *cobra.Command, path string, data []byte) error {
 		return writeToStream(cmd, stream, data)
 	case info.Mode().IsRegular():
 		return durable.Replace(path, data, 0o600)
-	case info.Mode().Type() == fs.ModeNamedPipe && isOtherUsers(info):
+	case info.Mode().Type() == fs.ModeNamedPipe && belongsToOtherUser(info):
 		return errors.New("it is another user's pipe; if you trust its reader, redirect /dev/stdout to it")
 	case isPipeOrCharDevice(info):
 		return writeInto(path, data)
@@ -42,9 +42,10 @@ func writeOutputFile(cmd *cobra.Command, path string, data []byte) error {
 		regularfile.DescribeType(info.Mode()))
 }
 
-// isOtherUsers reports whether a file belongs to neither root nor this process's user. In a directory such
-// as /tmp, that user may have placed a pipe to read the data, or a link to have root create a file elsewhere.
-func isOtherUsers(info fs.FileInfo) bool {
+// belongsToOtherUser reports whether a file's owner is neither root nor this process's user. In a
+// directory such as /tmp, that owner may have placed a pipe to read the data, or a symbolic link to
+// make root create a file elsewhere.
+func belongsToOtherUser(info fs.FileInfo) bool {
 	owner := info.Sys().(*syscall.Stat_t).Uid
 	return owner != 0 && owner != uint32(os.Geteuid())
 }

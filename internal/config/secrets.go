@@ -63,6 +63,8 @@ type resolvedPath struct {
 	key   *key   // the last key in that prefix; nil if the prefix is empty
 }
 
+// resolvePath looks up a path such as vips.web.vrrp.id. It stops at the first element that the key
+// table does not define, because that element is text from the file and can be a secret.
 func resolvePath(path string) (out resolvedPath) {
 	parts := strings.Split(path, ".")
 	for s := topKeys; s != nil && len(parts) > 0; s = out.key.nested {

@@ -111,7 +111,8 @@ func CheckSocketPath(s string) (text, hint string) {
 // clusterKey matches the text of a cluster key, which begins with a slash in one of 64 cases.
 var clusterKey = regexp.MustCompile(`^[A-Za-z0-9+/]{43}=$`)
 
-// CheckKeyFile is like CheckPath, but rejects a key in place of its file. Messages quote a path.
+// CheckKeyFile is like CheckPath, but rejects a cluster key that was pasted in place of its path.
+// The error for a missing file would otherwise show that key in the log and the status.
 func CheckKeyFile(s string) (text, hint string) {
 	if clusterKey.MatchString(s) {
 		return "is a key, but must be the path of a file", "save the key in a file, and use that file's path"
