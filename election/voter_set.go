@@ -70,6 +70,12 @@ type VoterLog struct {
 	LastCommitted  bool
 }
 
+// MayVote reports whether a node has a vote, or would regain it if the uncommitted last voter set
+// were rolled back.
+func (l VoterLog) MayVote(id fsm.InstanceID) bool {
+	return l.Last.Has(id) || !l.LastCommitted && l.Previous.Has(id)
+}
+
 // RequiredVoterSets returns the voter sets whose majorities a lease holder needs. logs describes
 // the holder's own Raft log and the logs reported in all unexpired replies from voters. newest is
 // the newest set in any of them, and is zero if no voters are known. previous is the set before it,

@@ -40,7 +40,7 @@ func (r *Recorder) SamplePeerClock(renewal election.Renewal) {
 func (r *Recorder) forgetRemovedPeers() {
 	maps.DeleteFunc(r.peerClocks, func(id fsm.InstanceID, _ *offsetBounds) bool {
 		_, isMember := r.shared.State.Nodes[id]
-		return !isMember && !r.shared.MayVote(id)
+		return !isMember && !r.shared.VoterLog.MayVote(id)
 	})
 }
 

@@ -56,7 +56,7 @@ func (m *Manager) sendRenewal(r election.Renewal, only []fsm.InstanceID) {
 		switch {
 		case m.peerHasList(n.ID, r.List):
 			compact = append(compact, n.Address)
-		case feature.ListOnRequest.In(m.shared.State.Level) && !(wantsLease && m.shared.MayVote(n.ID)):
+		case feature.ListOnRequest.In(m.shared.State.Level) && !(wantsLease && m.shared.VoterLog.MayVote(n.ID)):
 			m.list.cachedBy[n.ID] = cachedList{digest: r.List, assumed: true}
 		default:
 			// The full renewal makes the peer's cached group list obsolete.

@@ -75,7 +75,7 @@ func (m *Manager) pathTo(id fsm.InstanceID) *peerPath {
 func (m *Manager) ForgetRemovedPeers() {
 	maps.DeleteFunc(m.retransmit.paths, func(id fsm.InstanceID, _ *peerPath) bool {
 		_, isMember := m.shared.State.Nodes[id]
-		return !isMember && !m.shared.MayVote(id)
+		return !isMember && !m.shared.VoterLog.MayVote(id)
 	})
 }
 
