@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 // fileWitnessPosition is the file that records the term and log index that the shared witness is
@@ -21,9 +22,9 @@ type WitnessPosition struct {
 	// peerlink.Keys.Text. If the keys are rotated while the witness is unreachable, these later
 	// prove to the witness that the same cluster is contacting it.
 	Keys string `json:"keys,omitempty"`
-	// Replaced has the shared witnesses that this node used before Instance, newest first and padded
-	// with zeros. The list of nodes does not distinguish them from a dedicated witness, which must
-	// never be removed automatically.
+	// Replaced has the shared witnesses that this node used before Instance, padded with zeros. The
+	// last one is the next to be forgotten. The list of nodes does not distinguish them from a
+	// dedicated witness, which must never be removed automatically.
 	Replaced [4]fsm.InstanceID `json:"replaced,omitzero"`
 }
 
@@ -31,13 +32,26 @@ type WitnessPosition struct {
 func (p WitnessPosition) Successor(id fsm.InstanceID) WitnessPosition {
 	next := WitnessPosition{Instance: id, Keys: p.Keys}
 	next.Replaced[0] = p.Instance
-	copy(next.Replaced[1:], p.Replaced[:])
+	copy(next.Replaced[1:], slicesx.Difference(p.Replaced[:], []fsm.InstanceID{p.Instance, id}))
 	return next
+}
+
+// MembersFirst returns p with Replaced reordered, so that Successor forgets no witness that is still a
+// member of the cluster. A node that has forgotten such a witness could not remove it.
+func (p WitnessPosition) MembersFirst(isMember func(fsm.InstanceID) bool) WitnessPosition {
+	members := slicesx.Filter(p.Replaced[:], isMember)
+	copy(p.Replaced[:], slices.Concat(members, slicesx.Difference(p.Replaced[:], members)))
+	return p
 }
 
 // HasReplaced reports whether this node used the witness id before the current one.
 func (p WitnessPosition) HasReplaced(id fsm.InstanceID) bool {
 	return !id.IsZero() && slices.Contains(p.Replaced[:], id)
+}
+
+// HasUsed reports whether id is the current witness, or one that this node used before.
+func (p WitnessPosition) HasUsed(id fsm.InstanceID) bool {
+	return !id.IsZero() && id == p.Instance || p.HasReplaced(id)
 }
 
 // WitnessPosition reads the stored high-water mark of the witness. It returns the zero value if

@@ -2,9 +2,12 @@ package cluster
 
 import (
 	"context"
+	"errors"
+	"slices"
 	"time"
 
 	"github.com/quorate/quorate/election/gossip"
+	"github.com/quorate/quorate/election/raftnode"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/token"
@@ -14,6 +17,14 @@ import (
 // witnessName is the node name of the shared witness. A suffix is added if another node has this name.
 const witnessName = "witness"
 
+// Reloads can change the witness of each host at any moment, and the leader follows them with a delay.
+// Three rules keep the quorum through any such sequence:
+//
+//  1. At most one shared witness is in the Raft configuration. A host talks to only one, so a second
+//     vote would raise the size of the quorum, and the hosts of a pair would be no majority.
+//  2. Only a witness that the hosts use is enrolled or promoted.
+//  3. No witness is told to forget a vote that Raft still counts.
+
 // ensureEnrolled makes the witness a member under its current identity and address. It first removes
 // the witness that this one replaces. The core then moves the vote, one change of voters at a time.
 // Only the leader calls ensureEnrolled.
@@ -22,13 +33,15 @@ func (w *witnessClient) ensureEnrolled(ctx context.Context, st *fsm.State) {
 	current := w.info.Instance
 	position := w.highWater
 	isJustConfirmed := time.Since(w.lastRegistered) < maintenanceTimeout
-	// A removed identity can never rejoin.
-	if _, removed := st.Retired[current]; removed {
+	// A removed identity can never rejoin, so the witness must create another. That deletes its vote,
+	// which the quorum needs if a host fails before the removal is complete.
+	_, isRemoved := st.Retired[current]
+	if isRemoved && !w.raft.VoterLog().MayVote(current) {
 		w.rejectedID = current
 	}
-	refused := w.rejectedID
+	isRejected := current == w.rejectedID
 	w.mu.Unlock()
-	if current.IsZero() || current == refused {
+	if current.IsZero() || isRemoved || isRejected {
 		return
 	}
 	want := w.witnessNode(st, current)
@@ -37,21 +50,63 @@ func (w *witnessClient) ensureEnrolled(ctx context.Context, st *fsm.State) {
 	old, hasOld := slicesx.Find(fsm.SortedByName(st.Nodes), func(n fsm.Node) bool {
 		return n.Role == fsm.Witness && n.ID != current && (position.HasReplaced(n.ID) || n.Address == want.Address)
 	})
+	isOldInRaft := slices.ContainsFunc(w.raft.Stats().Members, func(m raftnode.Member) bool {
+		return m.ID != current && position.HasReplaced(m.ID)
+	})
 	ctx, cancel := context.WithTimeout(ctx, maintenanceTimeout)
 	defer cancel()
 	switch {
 	case !hasOld && isMember && recorded.Address == want.Address:
-	case (hasOld || isMember) && !w.isUsedByMajority():
-		// The other hosts still need the witness as it is recorded.
+	case !w.isUsedByMajority():
+		// The other hosts use another witness, or need this one as it is recorded.
 	case hasOld && !isJustConfirmed:
 		// The node list and the last registration disagree on the witness's ID, and either may be
 		// outdated.
 		w.scheduleRegister()
 	case hasOld:
 		w.logFailure("remove the previous witness", w.removeOld(ctx, st, old, want))
+	case isOldInRaft:
+		// The core removes it once the wait between two changes of voters is over.
 	default:
 		w.logFailure("add the witness to the cluster", w.handleJoin(ctx, want))
 	}
+}
+
+var errWitnessNotUsed = errors.New("too few hosts use this witness; set the same `witness` on all of them, and reload")
+
+// promote calls addVoter to give node a vote, unless node is a shared witness that the hosts do not use.
+// The core cannot tell, because a witness seems alive for a lease after the hosts have left it.
+func (w *witnessClient) promote(node fsm.Node, addVoter func() error) error {
+	if !w.hasUsed(node.ID) {
+		return addVoter()
+	}
+	w.setPromoting(true)
+	defer w.setPromoting(false)
+	_, isCurrent := w.witnessMeta(node.ID)
+	if !isCurrent || node.Address != w.addr() || !w.isUsedByMajority() {
+		return errWitnessNotUsed
+	}
+	return addVoter()
+}
+
+func (w *witnessClient) setPromoting(isPromoting bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.isPromoting = isPromoting
+}
+
+// hasUsed reports whether id is a shared witness that this node uses, or remembers having used.
+func (w *witnessClient) hasUsed(id fsm.InstanceID) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.highWater.HasUsed(id)
+}
+
+// isMember reports whether the instance id is in the list of nodes or in the Raft configuration. Only the
+// latter is known before the node has had a quorum.
+func (w *witnessClient) isMember(id fsm.InstanceID) bool {
+	_, isListed := w.raft.State().Nodes[id]
+	return isListed || slices.ContainsFunc(w.raft.Stats().Members, func(m raftnode.Member) bool { return m.ID == id })
 }
 
 // witnessNode returns the entry that the witness with the given identity should have in the list of nodes.
@@ -70,11 +125,7 @@ func (w *witnessClient) removeOld(ctx context.Context, st *fsm.State, old, succe
 	if err := w.checkNodeVersion(st, successor); err != nil {
 		return err
 	}
-	if err := w.agent.Remove(ctx, core.Removal{Node: old.Name, Force: true, By: "the leader"}); err != nil {
-		return err
-	}
-	w.wake.Notify() // to add the successor
-	return nil
+	return w.agent.Remove(ctx, core.Removal{Node: old.Name, Force: true, By: "the leader"})
 }
 
 // isUsedByMajority reports whether the running hosts that agree with this node about the witness are a

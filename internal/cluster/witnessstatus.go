@@ -30,6 +30,9 @@ func (w *witnessClient) describe(s *nodestatus.Status) {
 		w.describeRegistration(s)
 		w.describeDisk(s)
 	}
+	if w.addr().IsValid() {
+		s.PreviousWitness = w.previousVoter()
+	}
 	w.describeSwitch(s)
 }
 

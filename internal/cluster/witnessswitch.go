@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
+	"github.com/quorate/quorate/election/raftnode"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/token"
@@ -77,9 +79,11 @@ func (w *witnessClient) registerWithNext(ctx context.Context) {
 	}
 }
 
-// switchObstacle returns why the node with the status s must not switch from the witness with the token
-// active to this one now, or "" if it may.
-func (n nextWitness) switchObstacle(active token.Witness, s nodestatus.Status) string {
+// switchObstacle returns why this node, whose status is s, must not switch to the next witness now, or ""
+// if it may. The caller must hold w.mu, and w.next must not be nil.
+func (w *witnessClient) switchObstacle(s nodestatus.Status) string {
+	n := w.next
+	active := w.token()
 	switch {
 	case n.err != nil:
 		return n.err.Error()
@@ -91,15 +95,38 @@ func (n nextWitness) switchObstacle(active token.Witness, s nodestatus.Status) s
 		return "the new witness cannot write to its disk: " + n.info.DiskError
 	case n.info.Level < s.FormatVersion:
 		return fmt.Sprintf("the new witness runs version %s, which is too old for this cluster: upgrade it", n.info.Version)
+	case n.token.Addr == active.Addr:
+		return "" // the new witness has replied at the address of the old one, which is therefore gone
+	case !w.isPromoting && !w.hasVote():
+		return ""
 	}
 	return diagnose.WitnessNeededReason(s, time.Since(n.requestedAt))
+}
+
+// hasVote reports whether Raft counts on the witness that this node uses. The status cannot tell, because
+// it lists no voters until the node has had a quorum. The caller must hold w.mu.
+func (w *witnessClient) hasVote() bool {
+	return slices.ContainsFunc(w.raft.Stats().Members, func(m raftnode.Member) bool {
+		mayBeSame := w.info.Instance == m.ID || w.info.Instance.IsZero()
+		return m.Voter && m.Address == w.addr() && mayBeSame
+	})
+}
+
+// previousVoter returns the address of a witness that this node has left, but that Raft still counts on. It
+// returns "" if there is none. The caller must hold w.mu.
+func (w *witnessClient) previousVoter() string {
+	for _, m := range w.raft.Stats().Members {
+		if m.Voter && m.Address != w.addr() && w.highWater.HasUsed(m.ID) {
+			return m.Address.String()
+		}
+	}
+	return ""
 }
 
 // switchIfSafe switches to the next witness, if there is one and nothing stands in the way. Only maintain
 // calls it, so that no registration with the old witness is in flight.
 func (w *witnessClient) switchIfSafe(ctx context.Context) {
-	next, isPending := w.pendingSwitch()
-	if !isPending {
+	if _, isPending := w.pendingSwitch(); !isPending {
 		return
 	}
 	s, err := w.agent.Status(ctx)
@@ -109,7 +136,8 @@ func (w *witnessClient) switchIfSafe(ctx context.Context) {
 	old := w.token()
 	w.describeMembers(&s)
 	s.Witness = old.Addr.String()
-	if next.switchObstacle(old, s) != "" || !w.activate(next.token) {
+	next, hasSwitched := w.activateNext(s)
+	if !hasSwitched {
 		return
 	}
 	keys := w.currentKeys()
@@ -120,20 +148,22 @@ func (w *witnessClient) switchIfSafe(ctx context.Context) {
 	w.log.Info("switched to the new witness", "was", old.Addr, "is", next.token.Addr)
 }
 
-// activate makes t the token in use. It returns false if a reload has just cancelled the switch to t.
-func (w *witnessClient) activate(t token.Witness) bool {
+// activateNext makes the next witness the one in use, and returns it. It returns false if the status s shows
+// an obstacle, or if a reload has just cancelled the switch.
+func (w *witnessClient) activateNext(s nodestatus.Status) (nextWitness, bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.next == nil || w.next.token != t {
-		return false
+	if w.next == nil || w.switchObstacle(s) != "" {
+		return nextWitness{}, false
 	}
-	if t.ID() != w.token().ID() {
+	next := *w.next
+	if next.token.ID() != w.token().ID() {
 		w.highWater.Keys = ""
 		w.lastIndex = 0
 	}
 	w.next = nil
-	w.switchedTo.Store(&t)
-	return true
+	w.switchedTo.Store(&next.token)
+	return next, true
 }
 
 // describeSwitch adds a problem to s while this node has yet to switch to the witness in its file. The
@@ -149,7 +179,7 @@ func (w *witnessClient) describeSwitch(s *nodestatus.Status) {
 		Hint: "the node switches by itself as soon as it can; to keep the old witness, restore `witness:` in " +
 			"the configuration file, and reload",
 	}
-	if obstacle := w.next.switchObstacle(w.token(), *s); obstacle != "" {
+	if obstacle := w.switchObstacle(*s); obstacle != "" {
 		p.Message += ": " + obstacle
 	}
 	if errors.Is(w.next.err, witness.ErrOtherClusterKey) { // the cluster has used it before a key rotation

@@ -146,7 +146,7 @@ func noQuorumFinding(s nodestatus.Status) Finding {
 	var udpBlocked []nodestatus.MemberStatus
 	others := 0
 	for _, m := range s.Members {
-		if m.Instance == s.Instance || !m.Voter {
+		if m.Instance == s.Instance || !m.Voter || isPreviousWitness(s, m) {
 			continue
 		}
 		others++

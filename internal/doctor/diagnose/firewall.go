@@ -88,7 +88,7 @@ func unreachableLinks(s nodestatus.Status) (addresses []string) {
 func awaitingQuorumFinding(s nodestatus.Status) Finding {
 	var described []string
 	for _, l := range s.Links {
-		if l.State != nodestatus.LinkOK {
+		if l.State != nodestatus.LinkOK && l.Address != s.PreviousWitness {
 			described = append(described, l.Address+humanize.Parenthesize(cmp.Or(l.Cause, l.Detail)))
 		}
 	}

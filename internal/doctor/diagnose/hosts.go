@@ -23,6 +23,8 @@ func hostFindings(s nodestatus.Status) (out findingList) {
 				"node %s is not in contact with all voters yet", m.Name)
 		case m.Name == s.Node && m.Alive:
 		case !m.Alive && !canObserve(s, m):
+		case !m.Alive && !s.Quorum && isPreviousWitness(s, m):
+			out = append(out, previousWitnessFinding(s, m))
 		case !m.Alive && !isStarting(s):
 			out = append(out, withDownGroups(s, m, unreachableFinding(s, m)))
 		case m.Alive && m.UnableReason != "":

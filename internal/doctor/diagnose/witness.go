@@ -70,17 +70,48 @@ func otherWitnessFindings(s nodestatus.Status) []Finding {
 	return []Finding{f.withCode(codeOtherWitness)}
 }
 
-// WitnessNeededReason returns why the reporting node must keep the shared witness that it uses, or "" if
-// the node has a majority without that witness. Only the voters count that have confirmed their readiness
-// within maxAge, because a host that has just failed still looks alive for a lease.
+// isPreviousWitness reports whether m is the witness that this node has left, but that still has a vote. Such
+// a witness is probably healthy, and seems unreachable only because the node no longer contacts it.
+func isPreviousWitness(s nodestatus.Status, m nodestatus.MemberStatus) bool {
+	return s.PreviousWitness != "" && m.Address == s.PreviousWitness
+}
+
+// withPreviousWitness rewrites the finding f, about a missing quorum, for a node that has switched to a new
+// witness while the previous one still has the vote.
+func withPreviousWitness(s nodestatus.Status, f Finding) Finding {
+	if s.PreviousWitness == "" || f.Code != CodeNoQuorum {
+		return f
+	}
+	f.Message += "; the witness at " + s.PreviousWitness + " still has its vote, but this node has switched to another"
+	f.Advice = previousWitnessAdvice(s)
+	if m, found := slicesx.Find(s.Members, func(m nodestatus.MemberStatus) bool { return isPreviousWitness(s, m) }); found {
+		f.scope.peers = append(f.scope.peers, m.Name)
+	}
+	return f
+}
+
+// previousWitnessFinding reports m, the previous witness of a node without a quorum.
+func previousWitnessFinding(s nodestatus.Status, m nodestatus.MemberStatus) Finding {
+	message := "this node no longer contacts " + memberLabel(m, m.Address)
+	return newFinding(finding.NodeSilent, memberLossSeverity(s, m), message, previousWitnessAdvice(s)).about(m.Name)
+}
+
+func previousWitnessAdvice(s nodestatus.Status) string {
+	return "restore the token of the witness at " + s.PreviousWitness + " as `witness:` in this node's " +
+		"configuration file, and reload; if that witness is down, start the unreachable nodes"
+}
+
+// WitnessNeededReason returns why the reporting node must keep the shared witness that it uses, which has a
+// vote. It returns "" if the node has a majority without that witness. Only the voters count that have
+// confirmed their readiness within maxAge, because a host that has just failed still looks alive for a lease.
 func WitnessNeededReason(s nodestatus.Status, maxAge time.Duration) string {
 	if s.ClusterID == "" {
-		return NotReadyReason(s)
+		return "this node has had no quorum since it started"
 	}
 	voters := s.AllVoters()
 	witness, hasVote := slicesx.Find(voters, func(m nodestatus.MemberStatus) bool { return m.Address == s.Witness })
-	if !hasVote {
-		return ""
+	if !hasVote { // the status lags behind Raft
+		return "the vote of the old witness is changing"
 	}
 	self := findMember(s, s.Node)
 	if SpareVotes(self, withFailed(voters, witness.Name)) >= 0 {
