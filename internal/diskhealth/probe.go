@@ -128,8 +128,12 @@ func hasAmpleSpace(dir string) bool {
 		return false
 	}
 	isExact := os.Geteuid() == 0 && (stat.Type == unix.EXT4_SUPER_MAGIC || stat.Type == unix.XFS_SUPER_MAGIC)
-	return isExact && stat.Bavail*uint64(stat.Bsize) >= ampleBytes && stat.Ffree >= ampleInodes
+	return isExact && AvailableBytes(&stat) >= ampleBytes && stat.Ffree >= ampleInodes
 }
+
+// AvailableBytes returns the space that an unprivileged user can allocate. Block counts are in
+// units of Frsize. Bsize is the preferred I/O size, which can be far larger, as on virtiofs.
+func AvailableBytes(stat *unix.Statfs_t) uint64 { return stat.Bavail * uint64(stat.Frsize) }
 
 // probeAllocate creates a file of probeSize bytes. The file is truncated before the sync, so only
 // one block of data is physically written. If the file were kept, the next probe of a full btrfs

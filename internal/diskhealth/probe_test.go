@@ -157,3 +157,10 @@ func TestNextDiskProbeFindsFault(t *testing.T) {
 		t.Errorf("probe of a read-only disk = %v, want EROFS", err)
 	}
 }
+
+func TestAvailableBytes(t *testing.T) {
+	stat := unix.Statfs_t{Bavail: 10, Frsize: 4096, Bsize: 1 << 20}
+	if got, want := AvailableBytes(&stat), uint64(10*4096); got != want {
+		t.Errorf("AvailableBytes(10 blocks of 4 KB, I/O size 1 MB) = %d, want %d", got, want)
+	}
+}

@@ -27,7 +27,7 @@ func (s *voteStore) runProbes(ctx context.Context, dir string) {
 	})
 }
 
-// updateDiskState tells the core of any change in the health or the sync time of the disk. The tenants
+// updateDiskState notifies the core of any change in the health or sync time of the disk. The tenants
 // poll the monitor, so that a write of one cluster never waits for the cores of all others. The caller
 // must hold t.coreMu.
 func (t *tenant) updateDiskState() {
@@ -85,5 +85,5 @@ func freeSpaceAt(path string) uint64 {
 	if err := unix.Statfs(path, &disk); err != nil || disk.Blocks == 0 { // some file systems report no size
 		return math.MaxUint64
 	}
-	return disk.Bavail * uint64(disk.Bsize)
+	return diskhealth.AvailableBytes(&disk)
 }
