@@ -33,7 +33,7 @@ as much as it can; README.txt in the archive lists the missing files. Secrets ar
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			file := cmp.Or(t.configFile, defaultConfig)
 			socket := cmp.Or(t.socket, defaultSocket)
-			if cfg, err := config.Load(file); err == nil && t.socket == "" {
+			if cfg, err := config.LoadAllowingUnknownAddress(file); err == nil && t.socket == "" {
 				socket = cfg.Socket
 			}
 			client := api.NewClient(socket, version)

@@ -36,7 +36,7 @@ the command exits; "quorate release" removes it.`,
 				defer cancel()
 			}
 			// If the file is invalid, cfg is nil. The daemon reports the error when it starts.
-			cfg, _ := config.Load(file)
+			cfg, _ := config.LoadAllowingUnknownAddress(file)
 			// Report readiness to systemd even on failure, so that dependent units do not wait.
 			defer notifyReady()
 			blocklist, err := guard.Load(file, cfg)

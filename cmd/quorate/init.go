@@ -352,7 +352,7 @@ func checkCanLeave(ctx context.Context, cfg *config.Config) error {
 // undoInit reverts `quorate init` on this host: it stops the daemon and removes the node's kernel
 // state and files.
 func (o *initOptions) undoInit(cmd *cobra.Command) error {
-	cfg, err := config.Load(o.file)
+	cfg, err := config.LoadAllowingUnknownAddress(o.file)
 	if err == nil {
 		err = checkCanLeave(cmd.Context(), cfg)
 	}

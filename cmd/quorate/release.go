@@ -90,7 +90,7 @@ so that two hosts cannot use it, and the command fails with instructions.`,
 	runRequest := c.RunE
 	c.RunE = func(cmd *cobra.Command, args []string) error {
 		file := cmd.Flag("config").Value.String()
-		cfg, err := config.Load(file)
+		cfg, err := config.LoadAllowingUnknownAddress(file)
 		blocklist, _ := guard.NewStore(file, cfg).Read()
 		hasBlocklist := file != "" && !blocklist.IsEmpty()
 		if hasBlocklist && (err != nil || !mayExist(cfg.DataDir)) {

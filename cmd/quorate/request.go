@@ -30,7 +30,7 @@ type daemonTarget struct {
 // loadConfig reads the configuration file and caches the result.
 func (t *daemonTarget) loadConfig() (_ *config.Config, err error) {
 	if t.cfg == nil {
-		t.cfg, err = config.Load(cmp.Or(t.configFile, defaultConfig))
+		t.cfg, err = config.LoadAllowingUnknownAddress(cmp.Or(t.configFile, defaultConfig))
 	}
 	return t.cfg, err
 }

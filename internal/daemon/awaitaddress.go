@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"sync"
@@ -32,22 +33,28 @@ type AddressWait struct {
 	blockErr atomic.Pointer[error] // why the VIPs are not blocked
 }
 
-// NewAddressWait returns an AddressWait if loadErr says only that the host lacks the address in cfg, and the
-// cluster knows this node by that address. Otherwise the file is probably wrong, and the result is nil.
-func NewAddressWait(cfg *config.Config, loadErr error) *AddressWait {
+// NewAddressWait returns an AddressWait if loadErr says only that the host lacks the node address, and cfg
+// allows the address by which the cluster knows this node. Otherwise the file is probably wrong, and it
+// returns loadErr, or raftnode.ErrLocked if another daemon is already running or waiting.
+func NewAddressWait(cfg *config.Config, loadErr error) (*AddressWait, error) {
 	if !config.LacksOnlyNodeAddress(cfg, loadErr) || !raftnode.WasClusterMember(cfg.DataDir) {
-		return nil
+		return nil, loadErr
 	}
 	dir, err := raftnode.OpenDataDir(cfg.DataDir)
+	if errors.Is(err, raftnode.ErrLocked) {
+		return nil, err
+	}
 	if err != nil {
-		return nil
+		return nil, loadErr
 	}
 	stored, err := raftnode.ReadRecoveryInfo(dir, slog.New(slog.DiscardHandler))
-	if err != nil || stored.State.Nodes[dir.Instance()].Address != cfg.Address {
+	if err != nil || !cfg.AllowsAddress(stored.State.Nodes[dir.Instance()].Address) {
 		dir.Close()
-		return nil
+		return nil, loadErr
 	}
-	return &AddressWait{cfg: cfg, dir: dir}
+	own := *cfg
+	own.Address = stored.State.Nodes[dir.Instance()].Address
+	return &AddressWait{cfg: &own, dir: dir}, nil
 }
 
 // Run blocks the VIPs, and answers systemd and the command line, until load has another result: the address has
@@ -86,7 +93,7 @@ func (w *AddressWait) Run(
 		}
 		last = current
 		extendTimeout(startExtension)
-		if cfg, err := load(); !config.LacksOnlyNodeAddress(cfg, err) || cfg.Address != w.cfg.Address {
+		if cfg, err := load(); !config.LacksOnlyNodeAddress(cfg, err) || !cfg.AllowsAddress(w.cfg.Address) {
 			return cfg, err
 		}
 	}

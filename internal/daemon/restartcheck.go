@@ -130,8 +130,9 @@ func (c *restartChecker) loadFile(now time.Time) {
 	var file *config.Config
 	file, c.loadErr = c.load()
 	c.loadedAt = now
-	if config.LacksOnlyNodeAddress(file, c.loadErr) && file.Address == c.address {
+	if config.LacksOnlyNodeAddress(file, c.loadErr) && file.AllowsAddress(c.address) {
 		c.loadErr = nil // the daemon would wait for the address, and another finding reports its absence
+		file.Address = c.address
 	}
 	if c.loadErr != nil {
 		return

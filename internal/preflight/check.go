@@ -73,6 +73,8 @@ func Check(ctx context.Context, in io.Reader, file string) (Result, error) {
 		Addresses:         config.HostAddresses,
 		PreviousAddresses: config.PreviousAddresses,
 		IsNonMember:       func(cfg *config.Config) bool { return notANodeReason(cfg, links) != "" },
+
+		AllowUnknownAddress: true,
 	}.Parse(r.File, text)
 	if err != nil {
 		r.addErrors(finding.Config, splitErrors(err)...)

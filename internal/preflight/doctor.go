@@ -78,7 +78,7 @@ func (r *Result) examineAgain() {
 		r.warnIfIncomplete(errors.New("only a regular file can be read again"))
 		return
 	}
-	cfg, err := config.Load(r.File)
+	cfg, err := config.LoadAllowingUnknownAddress(r.File)
 	if err != nil {
 		r.addErrors(finding.Config, splitErrors(err)...)
 		return

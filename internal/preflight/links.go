@@ -27,7 +27,7 @@ func Load(file string) (*config.Config, error) {
 }
 
 func loadAndValidate(file string) (*config.Config, error) {
-	cfg, err := config.Load(file)
+	cfg, err := config.LoadAllowingUnknownAddress(file)
 	if err != nil {
 		return nil, err
 	}

@@ -95,7 +95,7 @@ func Gather(ctx context.Context, src Source) Report {
 	ctx, cancel := context.WithTimeout(ctx, gatherTimeout)
 	defer cancel()
 	col := &collector{Source: src, ctx: ctx}
-	col.config, col.configErr = config.Load(src.ConfigFile)
+	col.config, col.configErr = config.LoadAllowingUnknownAddress(src.ConfigFile)
 	if col.configErr == nil {
 		col.redactedConfig = redact.Copy(&col.redactor, *col.config)
 	}

@@ -62,12 +62,14 @@ var vmacEntryPrefix = netip.MustParsePrefix("100::/64")
 // Inspect reports the stale state on this host without changing it. If socket is not empty and
 // differs from the socket in the configuration file, the file belongs to another daemon and nothing
 // is inspected.
-func Inspect(file, socket string) Report { return inspect(file, socket, config.Load) }
+func Inspect(file, socket string) Report {
+	return inspect(file, socket, config.LoadAllowingUnknownAddress)
+}
 
 // InspectWithoutSecrets is like Inspect for a reader who may not see the configuration file.
 func InspectWithoutSecrets(file string) Report {
 	return inspect(file, "", func(path string) (*config.Config, error) {
-		cfg, err := config.Load(path)
+		cfg, err := config.LoadAllowingUnknownAddress(path)
 		return cfg, config.WithoutSecrets(err)
 	})
 }
