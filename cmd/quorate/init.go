@@ -337,7 +337,7 @@ func checkCanLeave(ctx context.Context, cfg *config.Config) error {
 	defer cancel()
 	for range syncx.Ticks(patience, 100*time.Millisecond) {
 		switch st, err := client.Status(ctx); {
-		case errors.Is(err, api.ErrNoDaemon):
+		case errors.Is(err, api.ErrNoDaemon) && !errors.Is(err, api.ErrWaiting):
 			return nil
 		case err != nil:
 			return fmt.Errorf("cannot determine whether this node is in a cluster; stop the daemon first: %w", err)

@@ -49,7 +49,7 @@ A running node becomes eligible again after 10 seconds, so the VIPs can come bac
 away during maintenance, use "quorate drain" instead.
 
 systemd runs this command after a stop, but not after a crash, because the restarted daemon then
-resumes its groups.
+resumes its groups. A daemon that waits for its address has nothing to release.
 
 A VIP that was added to this host outside quorate is never removed. The fence keeps blocking it,
 so that two hosts cannot use it, and the command fails with instructions.`,
@@ -69,6 +69,9 @@ so that two hosts cannot use it, and the command fails with instructions.`,
 	bindDaemonCommand(c, daemonCommand[releaseReport]{
 		request: func(ctx context.Context, client *api.Client, _ []string) (releaseReport, error) {
 			r, err := requestRelease(ctx, client)
+			if errors.Is(err, api.ErrWaiting) { // such a daemon holds no VIP, and still needs its fence
+				r, err = releaseReport{Groups: []string{}, Removed: []string{}}, nil
+			}
 			if err == nil && unguard {
 				err = errors.New("--unguard cannot be used while the daemon is running: " +
 					initsys.Daemon.Disable() + " first")

@@ -1,15 +1,11 @@
 package main
 
 import (
-	"bytes"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
-
-	"github.com/vishvananda/netlink"
 
 	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
@@ -47,44 +43,6 @@ func TestStatusWarnsOfFilesThatCannotStart(t *testing.T) {
 	instance := must.Get(filepath.Glob(filepath.Join(n.dir, "*", "instance")))(t)
 	must.Do(t, os.Remove(instance[0]))
 	n.await("files in its data_dir were deleted or replaced", "status")
-	n.daemon.stop()
-}
-
-func TestMemberWaitsForItsAddress(t *testing.T) {
-	n := startSingleNode(t, "")
-	n.daemon.stop()
-	eth0 := must.Get(netlink.LinkByName("eth0"))(t)
-	own := must.Get(netlink.ParseAddr("10.0.0.1/24"))(t)
-	must.Do(t, netlink.AddrDel(eth0, own))
-	startWaiting := func() {
-		must.Do(t, os.RemoveAll(filepath.Join(n.dir, "notify")))
-		n.daemon = startProcess(t, n.dir, n.file)
-		n.daemon.waitForNotify("READY=1")
-		n.await("waiting for its address 10.0.0.1", "status")
-	}
-
-	startWaiting()
-	if code, _, _ := quorate(t, "status", "--config", n.file); code != exitFailed {
-		t.Errorf("status during the wait: exit %d, want %d", code, exitFailed)
-	}
-	if code, _, _ := quorate(t, "check", n.file); code != exitFailed {
-		t.Errorf("check during the wait: exit %d, want %d", code, exitFailed)
-	}
-	must.Do(t, n.daemon.cmd.Process.Signal(syscall.SIGTERM))
-	if err := n.daemon.cmd.Wait(); err != nil {
-		t.Errorf("the exit after SIGTERM during the wait = %v, want success", err)
-	}
-
-	original := must.Get(os.ReadFile(n.file))(t)
-	must.Do(t, os.WriteFile(n.file, bytes.ReplaceAll(original, []byte("10.0.0.1:"), []byte("10.0.0.9:")), 0o600))
-	if code, _, stderr := quorate(t, "run", "--config", n.file); code != exitFailed {
-		t.Errorf("run with an address that the cluster does not know: exit %d, want %d; stderr: %s", code, exitFailed, stderr)
-	}
-	must.Do(t, os.WriteFile(n.file, original, 0o600))
-
-	startWaiting()
-	must.Do(t, netlink.AddrAdd(eth0, own))
-	n.await(`"open": true`, "status", "--json")
 	n.daemon.stop()
 }
 

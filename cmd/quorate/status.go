@@ -191,8 +191,7 @@ func offlineStatus(_ context.Context, t *daemonTarget, cause error) (statusRepor
 	f := render.DaemonDownFinding(cause, !errors.Is(cause, api.ErrNoDaemon), host)
 	if errors.Is(cause, api.ErrWaiting) {
 		f = diagnose.AwaitedAddressFinding(cause.Error())
-	}
-	if isUninitializedHost(cause) && t.socket+t.configFile == "" {
+	} else if isUninitializedHost(cause) && t.socket+t.configFile == "" {
 		f.Message = notANodeMessage + host.Config
 		f.Advice = becomeNodeHint
 	}

@@ -2,12 +2,14 @@ package admin
 
 import (
 	"context"
+	"errors"
 	"os"
 	"slices"
 	"time"
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/doctor"
 	"github.com/quorate/quorate/internal/doctor/collect"
@@ -42,6 +44,7 @@ func DiagnoseHost(ctx context.Context, cfg *config.Config, version string, reaso
 		Node:       cfg.Node,
 		TookMS:     election.Millis(time.Since(start)),
 		NoDaemon:   reason.Error(),
+		IsWaiting:  errors.Is(reason, api.ErrWaiting),
 		ExitError:  stale.Inspect(cfg.Path(), "").ExitError,
 		Keepalived: keepalivedVIPs,
 		Answers:    []doctor.Reply{{Name: cfg.Node, Facts: f}},

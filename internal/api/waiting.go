@@ -8,7 +8,7 @@ import (
 )
 
 // ErrWaiting means that the daemon's process runs, but waits for its node address before it starts. It wraps
-// ErrNoDaemon, because commands must treat such a host like one without a daemon.
+// ErrNoDaemon, because most commands must treat such a host like one without a daemon.
 var ErrWaiting = fmt.Errorf("the daemon waits for its address: %w", ErrNoDaemon)
 
 // waitingHeader marks the responses of ServeWaiting.

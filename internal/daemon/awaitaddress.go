@@ -13,6 +13,7 @@ import (
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/host/guard"
+	"github.com/quorate/quorate/internal/host/stale"
 	"github.com/quorate/quorate/internal/util/syncx"
 )
 
@@ -69,6 +70,7 @@ func (w *AddressWait) Run(
 	defer cancel()
 
 	log.Warn("waiting for this node's address to appear on an interface", "address", w.cfg.Address.Addr())
+	w.removeStaleVIPs(log)
 	wg.Go(func() {
 		if err := w.blockVIPs(ctx); err != nil {
 			log.Error("failed to block the VIPs while waiting", "error", err)
@@ -107,6 +109,17 @@ func (w *AddressWait) describe() string {
 		text += fmt.Sprintf("; it failed to block the VIPs meanwhile: %v", *err)
 	}
 	return text
+}
+
+// removeStaleVIPs removes the VIPs that a killed daemon has left. `quorate release` cannot do so during the
+// wait, because data_dir is locked.
+func (w *AddressWait) removeStaleVIPs(log *slog.Logger) {
+	removed, err := stale.RemoveVIPs(w.cfg)
+	if err != nil {
+		log.Error("failed to remove stale addresses from previous run", "error", err)
+	} else if len(removed) > 0 {
+		log.Warn("removed stale addresses from previous run", "addresses", removed)
+	}
 }
 
 func (w *AddressWait) blockVIPs(ctx context.Context) error {

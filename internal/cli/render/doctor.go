@@ -29,7 +29,7 @@ func WriteDoctor(p *termui.Page, r doctor.Report) {
 	fmt.Fprintf(p, "cluster: %s   run from: %s   %d of %s responded in %.0f ms\n",
 		cmp.Or(r.Cluster, "none"), r.Node, replied, humanize.Count(len(r.Nodes), "node"), r.ElapsedMS)
 	if !r.Daemon {
-		scope := "the daemon is not running: only this host was inspected, not the network between the nodes"
+		scope := "the daemon is not available: only this host was inspected, not the network between the nodes"
 		if replied == 0 {
 			scope = "only the configuration file was inspected"
 		}

@@ -45,7 +45,42 @@ func Remove(cfg *config.Config, unguard bool, warn func(error)) ([]string, error
 // It first blocks the addresses in the fence and then removes them. A fence entry is deleted only
 // once its address is confirmed gone. Addresses that quorate did not install are not removed.
 // The routes and rules of the groups in cfg go last, so that they cannot delay the block.
-func RemoveWithoutDataDir(cfg *config.Config, unguard bool, warn func(error)) (removed []string, err error) {
+func RemoveWithoutDataDir(cfg *config.Config, unguard bool, warn func(error)) ([]string, error) {
+	return remove(cfg, func(f *fence.Fence, k *kernel.Kernel, tag string) ([]string, error) {
+		res, err := host.Teardown(f, k, tag, cfg.Document, unguard, cfg.Document.Addrs()...)
+		removed := describe(res.Removed)
+		if res.ConnResetErr != nil {
+			warn(fmt.Errorf("connections to released VIPs may stay open: %w", res.ConnResetErr))
+		}
+		if err == nil && res.HadFenceEntries {
+			removed = append(removed, "the fence")
+		}
+		for _, s := range res.ManualVIPs {
+			err = errors.Join(err, errors.New(host.ManualVIPMessage(s)))
+		}
+		return removed, err
+	})
+}
+
+// RemoveVIPs is like RemoveWithoutDataDir, but leaves the fence attached. If no VIP of a dead daemon is
+// installed, as after a boot, it does not take the fence lock from `quorate guard`.
+func RemoveVIPs(cfg *config.Config) ([]string, error) {
+	// If the fence cannot be read, the VIPs in the file are still found.
+	entries, _ := fence.ReadDeadlines(host.FenceTag(cfg.Cluster))
+	if managed, _, err := findVIPs(cfg, entries); len(managed) == 0 {
+		return nil, err
+	}
+	return remove(cfg, func(f *fence.Fence, k *kernel.Kernel, tag string) ([]string, error) {
+		found, err := host.RemoveStaleState(f, k, tag, nil, cfg.Document.Addrs()...)
+		return describe(found), err
+	})
+}
+
+// remove removes the addresses, routes and rules of a dead daemon under the fence lock. If the host has a
+// fence, it leaves the addresses to removeFenced.
+func remove(
+	cfg *config.Config, removeFenced func(f *fence.Fence, k *kernel.Kernel, tag string) ([]string, error),
+) (removed []string, err error) {
 	k, err := kernel.Open()
 	if err != nil {
 		return nil, err
@@ -61,7 +96,6 @@ func RemoveWithoutDataDir(cfg *config.Config, unguard bool, warn func(error)) (r
 	host.NewOtherClusters(k, cfg.Cluster, slog.Default())
 	k.SetLinkLocalScope(func() map[netip.Addr][]string { return host.LinkLocalInterfaces(cfg.Document) }, nil)
 	defer func() { err = errors.Join(err, removeRoutesAndRules(k, cfg.Document)) }()
-	vips := cfg.Document.Addrs()
 	tag := host.FenceTag(cfg.Cluster)
 	var f *fence.Fence
 	var fenceErr error
@@ -74,23 +108,12 @@ func RemoveWithoutDataDir(cfg *config.Config, unguard bool, warn func(error)) (r
 	}
 	if f == nil {
 		// Remove the addresses even if there is no fence, because no daemon renews their lease.
-		found, err := k.RemoveManagedAddresses(vips)
+		found, err := k.RemoveManagedAddresses(cfg.Document.Addrs())
 		return describe(found), errors.Join(err, host.RemoveStaleInterfaces(k, tag), arpfilter.New(tag).Remove(),
 			fenceErr)
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
-	res, err := host.Teardown(f, k, tag, cfg.Document, unguard, vips...)
-	removed = describe(res.Removed)
-	if res.ConnResetErr != nil {
-		warn(fmt.Errorf("connections to released VIPs may stay open: %w", res.ConnResetErr))
-	}
-	if err == nil && res.HadFenceEntries {
-		removed = append(removed, "the fence")
-	}
-	for _, s := range res.ManualVIPs {
-		err = errors.Join(err, errors.New(host.ManualVIPMessage(s)))
-	}
-	return removed, err
+	return removeFenced(f, k, tag)
 }
 
 func removeRoutesAndRules(k *kernel.Kernel, doc fsm.Document) error {
