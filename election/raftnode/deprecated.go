@@ -1,10 +1,16 @@
 package raftnode
 
 import (
+	"errors"
+	"fmt"
+	"io/fs"
 	"log/slog"
+	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/election/raftnode/internal/raftlog"
 	"github.com/quorate/quorate/fsm"
 )
 
@@ -112,3 +118,37 @@ func Timeout(lease time.Duration) time.Duration { return TimeoutForLease(lease) 
 
 // Deprecated: use [WasClusterMember].
 func HadState(path string) bool { return WasClusterMember(path) }
+
+// RecordFiles records the files that make the node what it is, for CheckSameFiles. It must be called once,
+// after the Raft log has been opened.
+//
+// Deprecated: use [Node.CheckRestart], which needs no such call.
+func (d *DataDir) RecordFiles() {
+	d.recorded = map[string]fs.FileInfo{}
+	for _, name := range identityFiles {
+		if info, err := os.Stat(d.file(name)); err == nil {
+			d.recorded[name] = info
+		}
+	}
+}
+
+// identityFiles are never replaced while a node runs.
+var identityFiles = []string{fileInstance, fileLog, raftlog.SnapshotDir}
+
+// CheckSameFiles returns an error unless the directory at path has the very files that RecordFiles has seen.
+//
+// Deprecated: use [Node.CheckRestart], which tells harmless changes from harmful ones.
+func (d *DataDir) CheckSameFiles(path string) error {
+	for _, name := range identityFiles {
+		file := filepath.Join(path, name)
+		info, err := os.Stat(file)
+		switch recorded := d.recorded[name]; {
+		case recorded == nil:
+		case errors.Is(err, fs.ErrNotExist):
+			return fmt.Errorf("%s is missing", file)
+		case err == nil && !os.SameFile(info, recorded): // the disk probe reports any other error
+			return fmt.Errorf("%s is not the file that the daemon uses", file)
+		}
+	}
+	return nil
+}

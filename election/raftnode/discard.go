@@ -20,7 +20,7 @@ const (
 // instanceFiles lists everything in a data directory that belongs to one instance. Other files,
 // such as the blocklist, describe the host and outlive the instance.
 var instanceFiles = []string{
-	fileAllowBootstrap, fileAlone, fileLog, "snapshots", fileState, filePromise, fileSuperseded,
+	fileAllowBootstrap, fileAlone, fileLog, raftlog.SnapshotDir, fileState, filePromise, fileSuperseded,
 	fileWitnessPosition, fileMaxBound, fileInstance,
 }
 

@@ -85,7 +85,6 @@ func (m *membership) join(a agent.Config, onNeighbours func(from netip.AddrPort,
 	if err != nil {
 		return err
 	}
-	m.dir.RecordFiles()
 	n.agent = n.member.Agent()
 	m.queues.measure()
 	return nil

@@ -18,7 +18,6 @@ func (m *membership) checkRestart(file *config.Config, changed bool) *nodestatus
 		m.secretsErr = m.secrets.CheckFiles(file)
 	}
 	namesake, isNameTaken := m.node.member.Raft().State().NodeByName(file.Node)
-	dirErr := m.dir.CheckSameFiles(file.DataDir)
 	switch {
 	case file.Cluster != active.Cluster:
 		return &nodestatus.RestartProblem{
@@ -36,19 +35,35 @@ func (m *membership) checkRestart(file *config.Config, changed bool) *nodestatus
 			Detail: m.secretsErr.Error(),
 			Repair: "restore those files; the key_file of any other node has the right key",
 		}
-	case dirErr != nil && file.DataDir != active.DataDir:
-		return &nodestatus.RestartProblem{
-			Cause:  "its configuration file names a data_dir without its data",
-			Detail: dirErr.Error(),
-			Repair: fmt.Sprintf("set `data_dir: %s` again, or stop the daemon and move that directory", active.DataDir),
-		}
-	case dirErr != nil:
-		return &nodestatus.RestartProblem{
-			Cause:  "files in its data_dir were deleted or replaced",
-			Detail: dirErr.Error(),
-			Repair: "while all other nodes are up, stop the daemon, delete its data_dir, run `quorate remove " +
-				active.Node + "` on another node, and start the daemon again; repair one node at a time",
-		}
 	}
-	return nil
+	return m.checkDataDir(file.DataDir)
+}
+
+// checkDataDir returns what would keep this member from resuming from the data directory at path, or nil.
+func (m *membership) checkDataDir(path string) *nodestatus.RestartProblem {
+	active, raft := m.node.cfg, m.node.member.Raft()
+	damage := raft.CheckRestart(path)
+	if damage == nil {
+		return nil
+	}
+	p := &nodestatus.RestartProblem{
+		Cause:      "files in its data_dir were deleted or replaced",
+		Detail:     damage.Problem,
+		Repair:     damage.Repair,
+		LosesState: damage.Starts,
+	}
+	const moveBack = "if the original files were moved, move them back, but never use a copy or a backup. " +
+		"Only if they are gone, "
+	switch {
+	case path != active.DataDir:
+		p.Cause = "its configuration file names a data_dir without its data"
+		p.Repair = fmt.Sprintf("set `data_dir: %s` again, or stop the daemon and move that directory", active.DataDir)
+	case p.Repair != "":
+	case len(raft.State().Nodes) == 1:
+		p.Repair = moveBack + "run `quorate snapshot save` before the daemon stops, and follow " +
+			"docs/disaster-recovery.md#rebuild-the-cluster-from-a-backup"
+	default:
+		p.Repair = moveBack + "replace this node while all others are up: docs/nodes.md#replace-a-node"
+	}
+	return p
 }

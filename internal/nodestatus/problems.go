@@ -121,6 +121,8 @@ type RestartProblem struct {
 	Detail string `json:"detail,omitempty"`
 	// What to do on that node.
 	Repair string `json:"repair"`
+	// The daemon would start, but without some of its votes or log entries, which can cause a split brain.
+	LosesState bool `json:"loses_state,omitempty"`
 	// A file has changed within the last seconds, and may still be being written.
 	Unsettled bool `json:"unsettled,omitempty"`
 }

@@ -148,6 +148,11 @@ var testPackages = []packageSpec{
 		purpose: "a fake cluster for tests of scripts that call the CLI",
 	},
 	{
+		path:    "tests/testutil/filedamage",
+		layer:   layerTests,
+		purpose: "ways to delete, empty or replace a file",
+	},
+	{
 		path:    "tests/testutil/manual",
 		layer:   layerTests,
 		purpose: "the pages of the documentation, for tests that check them",

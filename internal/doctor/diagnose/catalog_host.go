@@ -53,7 +53,8 @@ var daemonCatalog = map[finding.ID]catalogEntry{
 	finding.Restart: {
 		cause: "The daemon runs, but would not start again as the same member: its configuration, key or TLS files " +
 			"have become unusable, or files in its `data_dir` were deleted or replaced.",
-		impact: "the node would stay down after its next restart or reboot, so `quorate status --wait` fails",
+		impact: "the node would stay down after its next restart or reboot, or return without votes that it has cast, " +
+			"so `quorate status --wait` fails",
 		advice: "repair the files before you restart any node",
 		topic:  "maintenance.md#drain-a-node",
 	},

@@ -21,15 +21,22 @@ func restartFindings(s nodestatus.Status, detailed bool) (out findingList) {
 		detail = humanize.Prefixed(": ", p.Detail)
 	}
 	out.addAbout(s.Node, finding.Restart, finding.Warning, "on "+s.Node+", "+p.Repair,
-		"%s would not come back after a restart, because %s%s", s.Node, p.Cause, detail)
+		"%s%s", describeRestartProblem(s.Node, p), detail)
 	return out
+}
+
+func describeRestartProblem(node string, p *nodestatus.RestartProblem) string {
+	if p.LosesState {
+		return node + " would lose votes or log entries in a restart, because " + p.Cause
+	}
+	return node + " would not come back after a restart, because " + p.Cause
 }
 
 // RestartReason names a node that would not come back after a restart, or returns "" if there is none. For
 // the reporting node, that includes a fault that is too recent for a finding.
 func RestartReason(s nodestatus.Status) string {
 	if p := s.RestartProblem; p != nil {
-		return s.Node + " would not come back after a restart, because " + p.Cause
+		return describeRestartProblem(s.Node, p)
 	}
 	isRestart := func(r nodestatus.ReportedFinding) bool { return r.ID == finding.Restart }
 	reason := ""

@@ -10,7 +10,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"log/slog"
+	"os"
 	"path/filepath"
 	"runtime/debug"
 	"sync/atomic"
@@ -82,8 +84,8 @@ type Stores struct {
 	OnCorrupt func(error)         // called when a corrupt log entry is read
 	OnWrite   func(time.Duration) // called with the latency of each write
 
-	path      string // the path of the data directory
-	hasFile   bool   // the log is in the file FileName, and not in a store that the caller supplied
+	path      string      // the path of the data directory
+	file      fs.FileInfo // the log file when it was opened; nil if the caller supplied a store
 	db        io.Closer
 	locked    *memlock.File // keeps the log file resident; nil if the file is not locked
 	stale     *staleEntries
@@ -91,6 +93,8 @@ type Stores struct {
 	hasState  atomic.Bool
 	markState func() error
 	stopped   chan struct{} // closed by Stop
+
+	intactSnapshots string // the result of stampSnapshots when CheckReopen last passed
 }
 
 // Open opens Raft's files in the data directory and reads them completely. If db is not nil, it
@@ -108,7 +112,12 @@ func Open(d Dir, db Store, logger hclog.Logger, disk *diskhealth.Monitor) (*Stor
 	if err != nil {
 		return nil, err
 	}
-	s.hasFile = hasFile
+	if hasFile {
+		if s.file, err = os.Stat(d.logFile()); err != nil {
+			return nil, errors.Join(wrapLogError(d, err), s.Close())
+		}
+		s.intactSnapshots = stampSnapshots(d.Path)
+	}
 	if !s.HasState() {
 		return s, nil
 	}
@@ -199,7 +208,7 @@ func (s *Stores) Prepare(log *slog.Logger) error {
 	if err := s.discardCorrupt(log); err != nil {
 		return err
 	}
-	if s.hasFile {
+	if s.file != nil {
 		s.addMissingChecksums(log)
 		s.locked = memlock.Lock(filepath.Join(s.path, FileName), log)
 	}
@@ -215,7 +224,7 @@ func (s *Stores) WrapDisk(wrap func(raft.LogStore, raft.StableStore) (raft.LogSt
 // each test. RunProbes returns at once if the log is not in a file, because hundreds of simulated nodes
 // may then share the disk.
 func (s *Stores) RunProbes(ctx context.Context, before func()) {
-	if !s.hasFile {
+	if s.file == nil {
 		return
 	}
 	probe := diskhealth.Probe{Dir: s.path, Interval: diskhealth.NodeProbeInterval}
