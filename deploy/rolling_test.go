@@ -15,6 +15,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/tests/testutil/fakecluster"
 	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/tests/testutil/tier"
@@ -33,6 +34,7 @@ fi
 case $2 in
 "$INTERRUPTS") kill -TERM $PPID ;;
 *$REFUSED) echo "not allowed here: $2" >&2; exit 1 ;;
+"quorate check "*) ! grep -q typo "${2#quorate check }" ;;
 quorate*) exec "$PROGRAM" ${2#quorate} --socket "$SOCKET" ;;
 "systemctl restart quorate") [ "$1" != "$BREAKS" ] || touch "$BROKEN" ;;
 *) echo "unknown: $2" >&2; exit 1 ;;
@@ -51,6 +53,8 @@ type clusterSetup struct {
 	drained      string      // a node that the operator has drained
 	refused      string      // a shell pattern for the end of the commands that fail
 	interrupts   string      // a command during which the script gets SIGTERM
+	// restartCause returns the cause of a restart problem, or "". dir is the result of start.
+	restartCause func(dir string) string
 }
 
 // start serves the cluster, and returns a directory with fakeRemoteShell as "run", and the
@@ -73,6 +77,14 @@ func (s clusterSetup) start(t *testing.T) (dir string, env []string) {
 		s.refused = "?nothing"
 	}
 	dir = t.TempDir()
+	if s.restartCause != nil {
+		cluster.SetRestartProblem(func() *nodestatus.RestartProblem {
+			if cause := s.restartCause(dir); cause != "" {
+				return &nodestatus.RestartProblem{Cause: cause, Repair: "repair it"}
+			}
+			return nil
+		})
+	}
 	must.Do(t, os.WriteFile(filepath.Join(dir, "run"), []byte(fakeRemoteShell), 0o755))
 	return dir, append(os.Environ(), "RUN="+filepath.Join(dir, "run"), "PROGRAM="+cluster.Program,
 		"SOCKET="+cluster.Socket, "BREAKS="+s.failsRestart, "BROKEN="+cluster.BreakFile, "REFUSED="+s.refused,
@@ -80,7 +92,7 @@ func (s clusterSetup) start(t *testing.T) (dir string, env []string) {
 }
 
 // readOnlyCommand matches the logged commands that change nothing.
-var readOnlyCommand = regexp.MustCompile(`: quorate (status|members|explain \w+)( --json)?$`)
+var readOnlyCommand = regexp.MustCompile(`: quorate (status|members|explain \w+|check \S+)( --json)?$`)
 
 // runRollingRestart runs rolling-restart.sh on a fake cluster. It returns the commands with which
 // the script changed something, and the script's output.
@@ -298,13 +310,29 @@ func TestRollingRestartResumes(t *testing.T) {
 	rollingFailure{wantOutput: "no other node can take db from n2"}.check(t, commands, output, err)
 }
 
+// runPlaybook runs a playbook for n1 on this machine. dir and env are the results of clusterSetup.start.
+func runPlaybook(t *testing.T, dir string, env []string, playbook string) (output string, err error) {
+	t.Helper()
+	if _, err := exec.LookPath("ansible-playbook"); err != nil {
+		t.Skip("ansible-playbook is not installed (make needs)")
+	}
+	must.Do(t, os.WriteFile(filepath.Join(dir, "quorate"), []byte("#!/bin/sh\nexec \"$RUN\" n1 \"quorate $*\"\n"), 0o755))
+	must.Do(t, os.WriteFile(filepath.Join(dir, "hosts"), []byte("[quorate]\nn1\n"), 0o644))
+	c := exec.Command("ansible-playbook", "--inventory", filepath.Join(dir, "hosts"), "--connection", "local",
+		"--extra-vars", `{"ansible_become": false, "ansible_python_interpreter": "{{ ansible_playbook_python }}",
+			"quorate_address": "10.0.0.1:7950", "quorate_config": {"cluster": "prod"},
+			"ansible_facts": {"pkg_mgr": "dnf", "architecture": "x86_64"}, "quorate_package": "`+dir+`/missing"}`,
+		playbook)
+	c.Env = append(env, "PATH="+dir+":"+os.Getenv("PATH"), "HOME="+dir, "ANSIBLE_GATHERING=explicit",
+		"ANSIBLE_DISPLAY_OK_HOSTS=false") // hides the notice that precedes every drain
+	out, err := c.CombinedOutput()
+	return string(out), err
+}
+
 // TestRollingPlaybook runs rolling.yml for n1. The package does not exist, so the playbook fails
 // before it installs or restarts anything on this machine.
 func TestRollingPlaybook(t *testing.T) {
 	tier.Long(t)
-	if _, err := exec.LookPath("ansible-playbook"); err != nil {
-		t.Skip("ansible-playbook is not installed (make needs)")
-	}
 	const drain, undrain = "n1: quorate drain", "n1: quorate undrain"
 	for name, f := range map[string]rollingFailure{
 		"a group cannot move": {
@@ -325,17 +353,8 @@ func TestRollingPlaybook(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir, env := f.setup.start(t)
-			must.Do(t, os.WriteFile(filepath.Join(dir, "quorate"), []byte("#!/bin/sh\nexec \"$RUN\" n1 \"quorate $*\"\n"), 0o755))
-			must.Do(t, os.WriteFile(filepath.Join(dir, "hosts"), []byte("[quorate]\nn1\n"), 0o644))
-			c := exec.Command("ansible-playbook", "--inventory", filepath.Join(dir, "hosts"), "--connection", "local",
-				"--extra-vars", `{"ansible_become": false, "ansible_python_interpreter": "{{ ansible_playbook_python }}",
-					"quorate_address": "10.0.0.1:7950", "quorate_config": {"cluster": "prod"},
-					"ansible_facts": {"pkg_mgr": "dnf", "architecture": "x86_64"}, "quorate_package": "`+dir+`/missing"}`,
-				"ansible/rolling.yml")
-			c.Env = append(env, "PATH="+dir+":"+os.Getenv("PATH"), "HOME="+dir, "ANSIBLE_GATHERING=explicit",
-				"ANSIBLE_DISPLAY_OK_HOSTS=false") // hides the notice that precedes every drain
-			out, err := c.CombinedOutput()
-			f.check(t, loggedChanges(t, dir), string(out), err)
+			out, err := runPlaybook(t, dir, env, "ansible/rolling.yml")
+			f.check(t, loggedChanges(t, dir), out, err)
 		})
 	}
 }

@@ -39,6 +39,8 @@ type Cluster struct {
 	stuck    map[string]bool
 	defined  []fsm.Group
 	witness  string
+
+	restartProblem func() *nodestatus.RestartProblem
 }
 
 // New serves a fake cluster until the test ends. owners maps each group to its owner.
@@ -103,6 +105,13 @@ func (c *Cluster) SetWitness(node string) {
 	c.witness = node
 }
 
+// SetRestartProblem makes each status report the result of problem.
+func (c *Cluster) SetRestartProblem(problem func() *nodestatus.RestartProblem) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.restartProblem = problem
+}
+
 // explainPolicy returns a daemon's own words for the placement settings of a group.
 func (c *Cluster) explainPolicy(group string) (fsm.Explanation, error) {
 	owner := fsm.Node{ID: fsm.InstanceID{1}, Name: c.owners[group], Role: fsm.Member}
@@ -150,6 +159,9 @@ func (c *Cluster) Status(context.Context) (nodestatus.Status, error) {
 		FormatVersion: 1,
 		Election:      "raft",
 		SingleOwner:   true,
+	}
+	if c.restartProblem != nil {
+		s.RestartProblem = c.restartProblem()
 	}
 	if _, err := os.Stat(c.BreakFile); err == nil {
 		c.notReady["n2"] = true

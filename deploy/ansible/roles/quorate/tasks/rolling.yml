@@ -1,6 +1,19 @@
 - name: Wait for a healthy cluster
   ansible.builtin.include_tasks: stoppable.yml
 
+# The package restarts the daemon, so a repair must come before the upgrade.
+- name: Find out whether this node would survive a restart
+  ansible.builtin.include_tasks: restart_problem.yml
+
+- name: Try to repair this node with the inventory's configuration
+  when: quorate_restart_problem | length > 0
+  block:
+    - name: Write the configuration
+      ansible.builtin.include_tasks: configure.yml
+
+    - name: Check that this was a repair
+      ansible.builtin.include_tasks: restartable.yml
+
 # No rescue section runs if the host becomes unreachable or the playbook is interrupted.
 - name: Announce the drain
   ansible.builtin.debug:
@@ -32,6 +45,10 @@
 
     - name: Write the configuration
       ansible.builtin.include_tasks: configure.yml
+
+    # A valid file can still name another cluster, key or data_dir.
+    - name: Check that this node would survive a restart with that configuration
+      ansible.builtin.include_tasks: restartable.yml
 
     - name: Restart quorate
       ansible.builtin.systemd:
