@@ -18,16 +18,11 @@ const (
 	lostData    = "files in its data_dir were deleted or replaced"
 )
 
-// fileContains reports whether the file with the given name in dir exists and contains text.
-func fileContains(dir, name, text string) bool {
-	content, err := os.ReadFile(filepath.Join(dir, name))
-	return err == nil && strings.Contains(string(content), text)
-}
-
-// causeAfter returns a restartCause for a problem that begins with the given command.
-func causeAfter(command, cause string) func(dir string) string {
+// causeIf returns a restartCause for a problem that lasts while the given file contains text. The file "log"
+// has the commands so far.
+func causeIf(file, text, cause string) func(dir string) string {
 	return func(dir string) string {
-		if fileContains(dir, "log", command) {
+		if content, err := os.ReadFile(filepath.Join(dir, file)); err == nil && strings.Contains(string(content), text) {
 			return cause
 		}
 		return ""
@@ -38,15 +33,15 @@ func TestRollingRestartSparesNodeThatCannotStart(t *testing.T) {
 	n1 := restartCommands("n1")
 	for name, f := range map[string]rollingFailure{
 		"a later node": {
-			setup:      clusterSetup{restartCause: causeAfter("n3: ", invalidFile)},
+			setup:      clusterSetup{restartCause: causeIf("log", "n3: ", invalidFile)},
 			wantOutput: "n3 would not survive a restart (" + invalidFile + ")",
 		},
 		"damaged during the run": {
-			setup: clusterSetup{restartCause: causeAfter("drain n1", lostData)},
+			setup: clusterSetup{restartCause: causeIf("log", "drain n1", lostData)},
 			want:  []string{n1[0], n1[2]}, wantOutput: "n1 would not survive a restart (" + lostData + ")",
 		},
 		"without --json": {
-			setup:      clusterSetup{restartCause: causeAfter("", lostData), refused: " --json"},
+			setup:      clusterSetup{restartCause: causeIf("log", "", lostData), refused: " --json"},
 			wantOutput: "n1 would not come back after a restart, because " + lostData,
 		},
 	} {
@@ -65,9 +60,11 @@ func copyPlaybook(t *testing.T, dir string) (playbook string) {
 	root := filepath.Join(dir, "ansible")
 	must.Do(t, os.CopyFS(root, os.DirFS("ansible")))
 	logTask := func(step string) string { return "ansible.builtin.shell: 'echo n1: " + step + " >>" + dir + "/log'\n" }
-	const restart = "ansible.builtin.systemd:\n        name: quorate\n        daemon_reload: true\n        state: restarted\n"
+	const restart = "ansible.builtin.systemd:\n" +
+		"        name: quorate\n        daemon_reload: true\n        state: restarted\n"
+	replacer := strings.NewReplacer("/etc/quorate", dir, restart, logTask("restart"))
 	for _, file := range must.Get(filepath.Glob(filepath.Join(root, tasks, "*.yml")))(t) {
-		text := strings.NewReplacer("/etc/quorate", dir, restart, logTask("restart")).Replace(string(must.Get(os.ReadFile(file))(t)))
+		text := replacer.Replace(string(must.Get(os.ReadFile(file))(t)))
 		switch filepath.Base(file) {
 		case "install.yml":
 			text = "- " + logTask("install")
@@ -83,38 +80,32 @@ func copyPlaybook(t *testing.T, dir string) (playbook string) {
 	return filepath.Join(root, "rolling.yml")
 }
 
-// causeIfFile returns a restartCause for a problem that lasts while the configuration file contains text.
-func causeIfFile(text, cause string) func(dir string) string {
-	return func(dir string) string {
-		if fileContains(dir, "quorate.yaml", text) {
-			return cause
-		}
-		return ""
-	}
-}
-
 func TestRollingPlaybookRestartsOnlyAfterRepair(t *testing.T) {
 	tier.Long(t)
+	const file = "quorate.yaml"
 	const otherCluster = "its configuration file names another cluster"
 	all := []string{"n1: quorate drain", "n1: install", "n1: restart", "n1: quorate undrain"}
 	for name, tc := range map[string]struct {
-		file       string
+		content    string
 		cause      func(dir string) string
 		want       []string
 		wantOutput string
 	}{
-		"the inventory repairs a typo":     {file: "typo", cause: causeIfFile("typo", invalidFile), want: all},
-		"the inventory repairs a name":     {file: "other", cause: causeIfFile("other", otherCluster), want: all},
-		"only the old daemon rejects it":   {cause: causeIfFile("Managed by", invalidFile), want: all},
-		"the new file is no repair":        {cause: causeAfter("", lostData), wantOutput: "because " + lostData},
-		"the inventory causes the problem": {cause: causeIfFile("Managed by", otherCluster), want: all[:2], wantOutput: "n1 stays drained"},
+		"the inventory repairs a typo":   {content: "typo", cause: causeIf(file, "typo", invalidFile), want: all},
+		"the inventory repairs a name":   {content: "other", cause: causeIf(file, "other", otherCluster), want: all},
+		"only the old daemon rejects it": {cause: causeIf(file, "Managed by", invalidFile), want: all},
+		"the new file is no repair":      {cause: causeIf("log", "", lostData), wantOutput: "because " + lostData},
+		"the inventory causes the problem": {
+			cause: causeIf(file, "Managed by", otherCluster), want: all[:2], wantOutput: "n1 stays drained",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			dir, env := clusterSetup{restartCause: tc.cause}.start(t)
-			must.Do(t, os.WriteFile(filepath.Join(dir, "quorate.yaml"), []byte(tc.file), 0o640))
+			must.Do(t, os.WriteFile(filepath.Join(dir, file), []byte(tc.content), 0o640))
 			output, err := runPlaybook(t, dir, env, copyPlaybook(t, dir))
-			if wantSuccess := slices.Equal(tc.want, all); (err == nil) != wantSuccess || !strings.Contains(output, tc.wantOutput) {
+			wantSuccess := slices.Equal(tc.want, all)
+			if (err == nil) != wantSuccess || !strings.Contains(output, tc.wantOutput) {
 				t.Errorf("rolling.yml = %v, want success: %t, and %q in:\n%s", err, wantSuccess, tc.wantOutput, output)
 			}
 			if d := cmp.Diff(tc.want, loggedChanges(t, dir)); d != "" {

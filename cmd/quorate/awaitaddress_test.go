@@ -58,7 +58,8 @@ func TestMemberWaitsForItsAddress(t *testing.T) {
 		n.edit("address: 10.0.0.1:", "address: 10.0.0.9:")
 		n.edit("[10.0.0.1:", "[10.0.0.9:")
 		if code, _, stderr := quorate(t, "run", "--config", n.file); code != exitFailed {
-			t.Errorf("run with an address that the cluster does not know: exit %d, want %d; stderr: %s", code, exitFailed, stderr)
+			t.Errorf("run with an address that the cluster does not know: exit %d, want %d; stderr: %s",
+				code, exitFailed, stderr)
 		}
 		must.Do(t, os.WriteFile(n.file, original, 0o600))
 
@@ -115,7 +116,9 @@ func TestCommandsDuringTheWait(t *testing.T) {
 			}
 		}
 		for _, c := range newRootCommand().Commands() {
-			isTried := slices.ContainsFunc(cases, func(tc commandCase) bool { return strings.Fields(tc.args)[0] == c.Name() })
+			isTried := slices.ContainsFunc(cases, func(tc commandCase) bool {
+				return strings.Fields(tc.args)[0] == c.Name()
+			})
 			// watch needs a terminal.
 			if !isTried && c.Flag("config") != nil && c.Name() != "watch" {
 				t.Errorf("the command %s has --config, but no case in commandsDuringTheWait", c.Name())
@@ -125,7 +128,8 @@ func TestCommandsDuringTheWait(t *testing.T) {
 			!strings.Contains(stdout+stderr, "[address-gone]") {
 			t.Errorf("check: exit %d, want %d and the finding address-gone:\n%s%s", code, exitFailed, stdout, stderr)
 		}
-		if addrs := must.Get(netlink.AddrList(must.Get(netlink.LinkByName("eth0"))(t), netlink.FAMILY_V4))(t); len(addrs) > 0 {
+		eth0 := must.Get(netlink.LinkByName("eth0"))(t)
+		if addrs := must.Get(netlink.AddrList(eth0, netlink.FAMILY_V4))(t); len(addrs) > 0 {
 			t.Errorf("after release, eth0 has the addresses %v, want none", addrs)
 		}
 		eventually.True(t, "the waiting daemon maintains the fence", 0, func() bool { return host.IsFenceLocked("prod") })

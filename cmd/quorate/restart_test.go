@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/quorate/quorate/tests/testutil/eventually"
+	"github.com/quorate/quorate/tests/testutil/filedamage"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -41,8 +42,16 @@ func TestStatusWarnsOfFilesThatCannotStart(t *testing.T) {
 	}
 
 	instance := must.Get(filepath.Glob(filepath.Join(n.dir, "*", "instance")))(t)
+	id := must.Get(os.ReadFile(instance[0]))(t)
 	must.Do(t, os.Remove(instance[0]))
 	n.await("files in its data_dir were deleted or replaced", "status")
+	n.await("run `echo ", "status")
+	must.Do(t, os.WriteFile(instance[0], id, 0o600))
+	n.awaitNoRestartProblem()
+
+	must.Do(t, filedamage.All["copied"](filepath.Join(filepath.Dir(instance[0]), "raft.db")))
+	n.await("n1 would lose votes or log entries in a restart", "status")
+	n.await("run `quorate snapshot save` before the daemon stops", "status") // no other node has the data
 	n.daemon.stop()
 }
 

@@ -84,7 +84,7 @@ func unreadable(err error) *DirDamage {
 	case ok && errors.Is(err, fs.ErrPermission):
 		return &DirDamage{Problem: pathErr.Error(), Repair: "give the daemon's user access to " + pathErr.Path}
 	case ok && (errors.Is(err, syscall.EISDIR) || errors.Is(err, syscall.ENOTDIR)):
-		return &DirDamage{Problem: pathErr.Error(), Repair: "move away what has taken the place of " + pathErr.Path}
+		return &DirDamage{Problem: pathErr.Error(), Repair: "rename " + pathErr.Path + ", which has the wrong file type"}
 	}
 	return nil
 }

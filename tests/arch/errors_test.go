@@ -16,6 +16,8 @@ var loggedErrors = map[string]string{
 		"cannot start the HTTP server for metrics and status, retrying": "WebServer.Problems",
 	"internal/daemon/awaitaddress.go: " +
 		"failed to block the VIPs while waiting": "AddressWait.describe",
+	"internal/daemon/awaitaddress.go: " +
+		"failed to remove stale addresses from previous run": "the table of stale addresses, from stale.Inspect",
 	"internal/daemon/fence.go: " +
 		"leaving the fence attached: not all VIPs could be removed": "the process exits; quorate leftovers",
 	"internal/daemon/fence.go: " +

@@ -91,7 +91,7 @@ func compareWarningWithRestart(t *testing.T, n *lab.Node) {
 	}
 }
 
-var repairPattern = regexp.MustCompile("^run `(.*)`$|^(?:delete|move away what has taken the place of) ([^,]*)")
+var repairPattern = regexp.MustCompile("^run `(.*)`$|^(?:delete|rename) ([^,]*)")
 
 // repairCommand returns the shell command for an advice, or "" if it is not about a single file.
 func repairCommand(advice string) string {
