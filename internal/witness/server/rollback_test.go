@@ -114,7 +114,7 @@ func TestRestoredVotes(t *testing.T) {
 		{
 			name:       "cp -a over the files, as with rsync -a --inplace",
 			script:     "cp -a backup/. live",
-			undetected: byClock{2: true},
+			undetected: byClock{2: true, 3: true},
 		},
 		{
 			name:       "cp -a over the files without the marker, as with rsync -a --inplace --delete",
@@ -160,6 +160,7 @@ func TestVotesAfterRestart(t *testing.T) {
 		{"power cut that loses the timestamps while the clock is behind", time.Minute, 0, hour, true, false},
 		{"chmod or chown", -hour, -hour, -hour, true, false},
 		{"chmod or chown while the clock is behind", hour, hour, hour, true, false},
+		{"chmod or chown while the clock is behind, with a marker from before that", hour, hour, 2 * hour, true, false},
 	} {
 		for name, hasNewBirth := range map[string]bool{"same birth time": false, "new birth time": true} {
 			t.Run(tt.name+"/"+name, func(t *testing.T) {
