@@ -22,9 +22,9 @@ type WitnessPosition struct {
 	// peerlink.Keys.Text. If the keys are rotated while the witness is unreachable, these later
 	// prove to the witness that the same cluster is contacting it.
 	Keys string `json:"keys,omitempty"`
-	// Replaced has the shared witnesses that this node used before Instance, padded with zeros. The
-	// last one is the next to be forgotten. The list of nodes does not distinguish them from a
-	// dedicated witness, which must never be removed automatically.
+	// Replaced has the shared witnesses that this node used before Instance, padded with zeros.
+	// When the array is full, Successor drops its last element. The list of nodes does not
+	// distinguish them from a dedicated witness, which must never be removed automatically.
 	Replaced [4]fsm.InstanceID `json:"replaced,omitzero"`
 }
 

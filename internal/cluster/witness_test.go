@@ -153,12 +153,11 @@ func TestWitnessHasProblem(t *testing.T) {
 			Member: &Member{cfg: &config.Config{Witness: token.Witness{Addr: at}}},
 			info:   witness.RegisterResponse{Instance: fsm.InstanceID{1}, Problem: problem},
 		}
-		s := nodestatus.Status{ClusterID: "01"}
-		w.describe(&s)
-		if s.Witness != at.String() || len(s.Problems) > 0 != (problem != "") ||
-			problem != "" && !strings.Contains(s.Problems[0], problem) {
-			t.Errorf("describe() with the witness problem %q gives problems %q and witness %q, want only that problem and %s",
-				problem, s.Problems, s.Witness, at)
+		s := nodestatus.Status{ClusterID: "01", Witness: at.String()}
+		w.describeRegistration(&s)
+		if len(s.Problems) > 0 != (problem != "") || problem != "" && !strings.Contains(s.Problems[0], problem) {
+			t.Errorf("describeRegistration() with the witness problem %q gives problems %q, want only that problem",
+				problem, s.Problems)
 		}
 	}
 }

@@ -66,7 +66,8 @@ func (w *witnessClient) ensureEnrolled(ctx context.Context, st *fsm.State) {
 	case hasOld:
 		w.logFailure("remove the previous witness", w.removeOld(ctx, st, old, want))
 	case isOldInRaft:
-		// The core removes it once the wait between two changes of voters is over.
+		// The previous witness is no longer a member, but the core takes it out of the Raft configuration
+		// only when the wait between two changes of voters is over.
 	default:
 		w.logFailure("add the witness to the cluster", w.handleJoin(ctx, want))
 	}

@@ -95,8 +95,8 @@ func (w *witnessClient) switchObstacle(s nodestatus.Status) string {
 		return "the new witness cannot write to its disk: " + n.info.DiskError
 	case n.info.Level < s.FormatVersion:
 		return fmt.Sprintf("the new witness runs version %s, which is too old for this cluster: upgrade it", n.info.Version)
-	case n.token.Addr == active.Addr:
-		return "" // the new witness has replied at the address of the old one, which is therefore gone
+	case n.token.Addr == active.Addr && w.raft.VoterLog().Last.Has(n.info.Instance):
+		return "" // the vote at this address is the next witness's, so the token in use is wrong
 	case !w.isPromoting && !w.hasVote():
 		return ""
 	}

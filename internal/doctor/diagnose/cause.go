@@ -170,8 +170,7 @@ func noQuorumFinding(s nodestatus.Status) Finding {
 	}
 	f := newFinding(finding.Quorum, severity,
 		"no quorum: this node cannot reach a majority of voters, so it cannot hold or move VIPs",
-		"start the unreachable nodes, or fix the network to them; "+
-			"if a majority is permanently lost, see `quorate recover --help`").withCode(CodeNoQuorum)
+		"start the unreachable nodes, or fix the network to them"+recoverHint(s)).withCode(CodeNoQuorum)
 	if unreachable == nil {
 		return f
 	}
@@ -193,8 +192,7 @@ func noQuorumFinding(s nodestatus.Status) Finding {
 	case len(unreachable) == others && len(s.Links) > 0 && !slices.ContainsFunc(s.Links, responds):
 		f = asCutOff(s, f, addresses)
 	default:
-		f.Advice = "start the unreachable nodes, and " + firewallAdvice(addresses...) +
-			"; if a majority is permanently lost, see `quorate recover --help`"
+		f.Advice = "start the unreachable nodes, and " + firewallAdvice(addresses...) + recoverHint(s)
 	}
 	return f
 }

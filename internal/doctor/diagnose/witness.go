@@ -76,14 +76,15 @@ func isPreviousWitness(s nodestatus.Status, m nodestatus.MemberStatus) bool {
 	return s.PreviousWitness != "" && m.Address == s.PreviousWitness
 }
 
-// withPreviousWitness rewrites the finding f, about a missing quorum, for a node that has switched to a new
-// witness while the previous one still has the vote.
+// withPreviousWitness extends the finding f, about a missing quorum, for a node that has switched to a new
+// witness while the previous one still has the vote. The advice of f stays, because the node cannot tell
+// whether that witness still runs, or has lost its vote in a change that the node has missed.
 func withPreviousWitness(s nodestatus.Status, f Finding) Finding {
 	if s.PreviousWitness == "" || f.Code != CodeNoQuorum {
 		return f
 	}
-	f.Message += "; the witness at " + s.PreviousWitness + " still has its vote, but this node has switched to another"
-	f.Advice = previousWitnessAdvice(s)
+	f.Message += "; the last known voters include the witness at " + s.PreviousWitness + ", which this node no longer uses"
+	f.Advice = previousWitnessAdvice(s) + ". The quorum also returns with the other nodes: " + f.Advice
 	if m, found := slicesx.Find(s.Members, func(m nodestatus.MemberStatus) bool { return isPreviousWitness(s, m) }); found {
 		f.scope.peers = append(f.scope.peers, m.Name)
 	}
@@ -98,7 +99,16 @@ func previousWitnessFinding(s nodestatus.Status, m nodestatus.MemberStatus) Find
 
 func previousWitnessAdvice(s nodestatus.Status) string {
 	return "restore the token of the witness at " + s.PreviousWitness + " as `witness:` in this node's " +
-		"configuration file, and reload; if that witness is down, start the unreachable nodes"
+		"configuration file, and reload, if that witness still runs"
+}
+
+// recoverHint returns the last resort of a node without a quorum, to be appended to other advice. It is empty
+// while a previous witness may complete the majority, because a recovery can cause a split brain.
+func recoverHint(s nodestatus.Status) string {
+	if s.PreviousWitness != "" {
+		return ""
+	}
+	return "; if a majority is permanently lost, see `quorate recover --help`"
 }
 
 // WitnessNeededReason returns why the reporting node must keep the shared witness that it uses, which has a

@@ -128,6 +128,9 @@ func (h *host) wantUndoAdvice(old *sharedWitness) {
 	if len(found) == 0 || !strings.HasPrefix(found[0].Advice, want) {
 		h.c.fail("%s reports %+v, want the first fix to begin with %q", h.name(), found, want)
 	}
+	if !strings.Contains(found[0].Advice, "firewall") {
+		h.c.fail("%s advises %q, want also the way to bring the other host back", h.name(), found[0].Advice)
+	}
 	isDestructive := func(f diagnose.Finding) bool {
 		return strings.Contains(f.Advice, "quorate recover") || strings.Contains(f.Advice, "quorate remove witness")
 	}
@@ -149,6 +152,27 @@ func TestReloadCorrectsTokenAfterRestart(t *testing.T) {
 		c.run(5 * time.Second)
 		w.token = right
 		c.switchWitness(w, first)
+		c.settle(settleBound)
+	})
+}
+
+// TestUnmountedWitnessKeepsItsPlace starts the witness without its disk while a host is down. The last host is
+// reloaded with the token of that empty witness, and must not switch: the VIP returns with the disk.
+func TestUnmountedWitnessKeepsItsPlace(t *testing.T) {
+	forEachPair(t, func(c *testCluster, w *sharedWitness) {
+		first, second := c.formPair()
+		second.proc.kill(true)
+		disk := w.dir
+		restartIn := func(dir string) {
+			w.kill()
+			c.run(time.Second)
+			w.dir = dir
+			w.start()
+		}
+		restartIn(disk + "-unmounted")
+		c.reloadWitness(first)
+		c.run(20 * time.Second)
+		restartIn(disk)
 		c.settle(settleBound)
 	})
 }
