@@ -131,3 +131,16 @@ func TestCheckRestartOfEmptiedDirectory(t *testing.T) {
 		t.Errorf("CheckRestart(new name of the directory) = %+v, want nil", damage)
 	}
 }
+
+// On a full or read-only disk, hashicorp/raft cannot create the test file with which it opens the snapshots.
+func TestCheckRestartIgnoresFailedWrite(t *testing.T) {
+	path := dirWithSnapshot(t, 0)
+	m := must.Get(openMember(path))(t)
+	defer m.close()
+	obstacle := filepath.Join(path, "snapshots", "permTest")
+	must.Do(t, os.Mkdir(obstacle, 0o700))
+	must.Do(t, os.WriteFile(filepath.Join(obstacle, "change"), nil, 0o600))
+	if damage := m.CheckRestart(path); damage != nil {
+		t.Errorf("CheckRestart() with intact snapshots = %+v, want nil", damage)
+	}
+}

@@ -124,7 +124,8 @@ func newestSnapshotIn(dir string) (none raft.SnapshotMeta, _ error) {
 	}
 	snaps, err := raft.NewFileSnapshotStoreWithLogger(dir, retainedSnapshots, hclog.NewNullLogger())
 	if err != nil {
-		return none, err
+		// The constructor writes a test file. A full or read-only disk says nothing about the snapshots.
+		return none, &fs.PathError{Op: "open", Path: filepath.Join(dir, SnapshotDir), Err: err}
 	}
 	meta, _, err := newestSnapshot(snaps)
 	return meta, err
