@@ -51,7 +51,7 @@ func TestStatusWarnsOfFilesThatCannotStart(t *testing.T) {
 
 	must.Do(t, filedamage.All["copied"](filepath.Join(filepath.Dir(instance[0]), "raft.db")))
 	n.await("n1 would lose votes or log entries in a restart", "status")
-	n.await("run `quorate snapshot save` before the daemon stops", "status") // no other node has the data
+	n.await("run `quorate snapshot save` before the daemon stops", "status")
 	n.daemon.stop()
 }
 

@@ -41,8 +41,8 @@ func (m *membership) checkRestart(file *config.Config, changed bool) *nodestatus
 
 // checkDataDir returns what would keep this member from resuming from the data directory at path, or nil.
 func (m *membership) checkDataDir(path string) *nodestatus.RestartProblem {
-	active, raft := m.node.cfg, m.node.member.Raft()
-	damage := raft.CheckRestart(path)
+	active := m.node.cfg
+	damage := m.node.member.Raft().CheckRestart(path)
 	if damage == nil {
 		return nil
 	}
@@ -52,18 +52,15 @@ func (m *membership) checkDataDir(path string) *nodestatus.RestartProblem {
 		Repair:     damage.Repair,
 		LosesState: damage.Starts,
 	}
-	const moveBack = "if the original files were moved, move them back, but never use a copy or a backup. " +
-		"Only if they are gone, "
 	switch {
 	case path != active.DataDir:
 		p.Cause = "its configuration file names a data_dir without its data"
 		p.Repair = fmt.Sprintf("set `data_dir: %s` again, or stop the daemon and move that directory", active.DataDir)
-	case p.Repair != "":
-	case len(raft.State().Nodes) == 1:
-		p.Repair = moveBack + "run `quorate snapshot save` before the daemon stops, and follow " +
-			"docs/disaster-recovery.md#rebuild-the-cluster-from-a-backup"
-	default:
-		p.Repair = moveBack + "replace this node while all others are up: docs/nodes.md#replace-a-node"
+	case p.Repair == "":
+		// The backup comes first, because every other host may have lost the same files.
+		p.Repair = "if the original files were moved, move them back, but never use a copy or a backup. If they are " +
+			"gone, run `quorate snapshot save` before the daemon stops, and follow " +
+			"docs/nodes.md#if-a-running-node-loses-its-data"
 	}
 	return p
 }
