@@ -95,6 +95,35 @@ func TestAbsentAddressIsNoRestartProblem(t *testing.T) {
 	})
 }
 
+// A file whose peers omit the running node is wrong, although the host has none of their addresses either.
+func TestDoctorBlamesPeersThatOmitTheNode(t *testing.T) {
+	n := startSingleNode(t, "")
+	n.edit("address: 10.0.0.1:7950\n", "")
+	n.edit("[10.0.0.1:", "[10.0.0.9:")
+	code, stdout, _ := quorate(t, "doctor", "--config", n.file)
+	if code != exitFailed || strings.Contains(stdout, "address-gone") {
+		t.Errorf("doctor: exit %d, want %d without the finding address-gone:\n%s", code, exitFailed, stdout)
+	}
+}
+
+// The kernel deletes a killed daemon's VIP with the node address, but not the group's rules.
+func TestWaitRemovesStaleRules(t *testing.T) {
+	n := startSingleNode(t, "vips: {web: {addresses: [10.0.0.200/24], rules: [{from: 10.0.0.200/32, table: 100}]}}\n")
+	hasRule := func() bool {
+		rules := must.Get(netlink.RuleList(netlink.FAMILY_V4))(t)
+		return slices.ContainsFunc(rules, func(r netlink.Rule) bool { return r.Table == 100 })
+	}
+	eventually.True(t, "the group's rule is installed", 0, hasRule)
+	must.Do(t, n.daemon.cmd.Process.Kill())
+	_ = n.daemon.cmd.Wait() // reports the signal
+	n.changeAddress(netlink.AddrDel, "10.0.0.200/24")
+	n.changeAddress(netlink.AddrDel, "10.0.0.1/24")
+	n.startWaiting()
+	if hasRule() {
+		t.Error("the group's rule is still installed during the wait, want it removed")
+	}
+}
+
 // TestCommandsDuringTheWait runs every command that can find a daemon beside one that waits. Its
 // predecessor was killed, and has left a VIP that never expires.
 func TestCommandsDuringTheWait(t *testing.T) {

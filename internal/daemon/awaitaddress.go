@@ -49,12 +49,14 @@ func NewAddressWait(cfg *config.Config, loadErr error) (*AddressWait, error) {
 		return nil, loadErr
 	}
 	stored, err := raftnode.ReadRecoveryInfo(dir, slog.New(slog.DiscardHandler))
-	if err != nil || !cfg.AllowsAddress(stored.State.Nodes[dir.Instance()].Address) {
+	own := *cfg
+	if err == nil {
+		own.Address = stored.State.Nodes[dir.Instance()].Address
+	}
+	if err != nil || !cfg.AllowsAddress(own.Address) {
 		dir.Close()
 		return nil, loadErr
 	}
-	own := *cfg
-	own.Address = stored.State.Nodes[dir.Instance()].Address
 	return &AddressWait{cfg: &own, dir: dir}, nil
 }
 

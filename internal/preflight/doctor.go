@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"os"
 	"slices"
 	"strings"
@@ -35,7 +36,7 @@ func ExamineRunning(cfg *config.Config, st *fsm.State) doctor.Preflight {
 		active.Document = st.Document
 	}
 	file := Result{File: cfg.Path()}
-	file.examineAgain()
+	file.examineAgain(active.Address)
 	if st != nil {
 		file.CompareWithCluster(func(string) (*fsm.State, error) { return st, nil })
 	}
@@ -72,13 +73,16 @@ func DescribeInvalid(errs config.Errors) (out doctor.Preflight) {
 	return out
 }
 
-// examineAgain reads and examines the file of a running daemon.
-func (r *Result) examineAgain() {
+// examineAgain reads and examines the file of a daemon that runs at the given address.
+func (r *Result) examineAgain(address netip.AddrPort) {
 	if info, err := os.Stat(r.File); err == nil && !info.Mode().IsRegular() {
 		r.warnIfIncomplete(errors.New("only a regular file can be read again"))
 		return
 	}
 	cfg, err := config.LoadAllowingUnknownAddress(r.File)
+	if err == nil && !cfg.Address.IsValid() && !cfg.AllowsAddress(address) {
+		cfg, err = config.Load(r.File) // peers lacks this node, so the file is at fault, and not the host
+	}
 	if err != nil {
 		r.addErrors(finding.Config, splitErrors(err)...)
 		return

@@ -68,7 +68,12 @@ func RemoveVIPs(cfg *config.Config) ([]string, error) {
 	// If the fence cannot be read, the VIPs in the file are still found.
 	entries, _ := fence.ReadDeadlines(host.FenceTag(cfg.Cluster))
 	if managed, _, err := findVIPs(cfg, entries); len(managed) == 0 {
-		return nil, err
+		// The kernel deletes a VIP together with the primary address of its subnet, but keeps the rules.
+		k, openErr := kernel.Open()
+		if openErr != nil {
+			return nil, openErr
+		}
+		return nil, errors.Join(err, removeRoutesAndRules(k, cfg.Document), k.Close())
 	}
 	return remove(cfg, func(f *fence.Fence, k *kernel.Kernel, tag string) ([]string, error) {
 		found, err := host.RemoveStaleState(f, k, tag, nil, cfg.Document.Addrs()...)
