@@ -73,6 +73,30 @@ func (w *witnessClient) ensureEnrolled(ctx context.Context, st *fsm.State) {
 	}
 }
 
+// removeOverlooked removes the previous witness if the leader has added the current one beside it. A leader
+// does that if it has never used the previous witness, because it then takes that witness for a dedicated one.
+// The current witness is a member, so the leader has already checked its identity and version.
+func (w *witnessClient) removeOverlooked(ctx context.Context, st *fsm.State) {
+	w.mu.Lock()
+	current := w.info.Instance
+	position := w.highWater
+	w.mu.Unlock()
+	_, isMember := st.Nodes[current]
+	old, hasOld := slicesx.Find(fsm.SortedByName(st.Nodes), func(n fsm.Node) bool {
+		return n.ID != current && position.HasReplaced(n.ID)
+	})
+	if !isMember || !hasOld || !w.isUsedByMajority() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, maintenanceTimeout)
+	defer cancel()
+	err := w.agent.Remove(ctx, core.Removal{Node: old.Name, Force: true, By: w.self.Name})
+	w.logFailure("remove the previous witness", err)
+	if err == nil {
+		w.log.Info("removed the previous witness, which the leader has never used", "node", old.Name)
+	}
+}
+
 var errWitnessNotUsed = errors.New("too few hosts use this witness; set the same `witness` on all of them, and reload")
 
 // promote calls addVoter to give node a vote, unless node is a shared witness that the hosts do not use.
@@ -133,7 +157,13 @@ func (w *witnessClient) removeOld(ctx context.Context, st *fsm.State, old, succe
 // majority of the voters. In a pair, both hosts have then switched. Hosts with different witnesses
 // cannot both have such a majority, so successive leaders do not undo each other's changes.
 func (w *witnessClient) isUsedByMajority() bool {
-	return w.raft.VoterLog().Last.MajorityMatches(func(id fsm.InstanceID) bool {
+	voters := w.raft.VoterLog().Last
+	// If a leader has overlooked the previous witness, two of them vote. They count as one, because the
+	// hosts of a pair would otherwise be no majority, and could not remove either.
+	if shared := slicesx.Filter(voters.Voters, w.hasUsed); len(shared) > 1 {
+		voters.Voters = slicesx.Difference(voters.Voters, shared[1:])
+	}
+	return voters.MajorityMatches(func(id fsm.InstanceID) bool {
 		if _, isSharedWitness := w.witnessMeta(id); isSharedWitness {
 			return false
 		}

@@ -1,6 +1,8 @@
 package bubble
 
 import (
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -110,6 +112,37 @@ func TestHostRemembersEnrolledWitness(t *testing.T) {
 			}
 		}
 		c.reloadWitness(c.hosts...)
+		c.awaitWitness()
+	})
+}
+
+// TestFollowerRemovesOverlookedWitness lets a leader that has never used the old witness give the new one a
+// second vote. A power cut right after a switch can do that. Only the follower knows the old witness.
+func TestFollowerRemovesOverlookedWitness(t *testing.T) {
+	forEachPair(t, func(c *testCluster, _ *sharedWitness) {
+		leader, follower := c.formPair()
+		positionFile := func(h *host) string { return filepath.Join(h.dir, "witnessed") }
+		position, err := os.ReadFile(positionFile(follower))
+		if err != nil {
+			c.t.Fatal(err)
+		}
+		c.witness = c.startWitness()
+		for _, h := range c.hosts {
+			h.stopAndWait()
+			if err := os.Remove(positionFile(h)); err != nil {
+				c.t.Fatal(err)
+			}
+			h.start()
+		}
+		c.await("both witnesses to vote", rejoinBound, func() bool {
+			return len(leader.proc.member.Raft().VoterLog().Last.Voters) == 4
+		})
+
+		follower.stopAndWait()
+		if err := os.WriteFile(positionFile(follower), position, 0o600); err != nil {
+			c.t.Fatal(err)
+		}
+		follower.start()
 		c.awaitWitness()
 	})
 }
