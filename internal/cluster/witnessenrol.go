@@ -73,9 +73,9 @@ func (w *witnessClient) ensureEnrolled(ctx context.Context, st *fsm.State) {
 	}
 }
 
-// removeOverlooked removes the previous witness if the leader has added the current one beside it. A leader
-// does that if it has never used the previous witness, because it then takes that witness for a dedicated one.
-// The current witness is a member, so the leader has already checked its identity and version.
+// removeOverlooked runs on followers, and removes a stale shared witness from the cluster. A leader that has
+// never used the previous witness mistakes it for a dedicated witness, and adds the current witness without
+// removing the previous one. The leader has then already checked the current witness's identity and version.
 func (w *witnessClient) removeOverlooked(ctx context.Context, st *fsm.State) {
 	w.mu.Lock()
 	current := w.info.Instance
