@@ -12,7 +12,7 @@ var ioPackages = []packageSpec{
 		path:  "election/gossip",
 		layer: layerIO,
 		peerImports: []string{"internal/util/loglimit", "internal/util/connlimit", "election/internal/qos",
-			"internal/util/syncx"},
+			"internal/util/sockaddr", "internal/util/syncx"},
 		purpose: "node discovery and lease datagrams over memberlist",
 	},
 	{
@@ -119,6 +119,11 @@ var ioPackages = []packageSpec{
 		purpose: "execution of functions in a network namespace",
 	},
 	{
+		path:    "internal/util/sockaddr",
+		layer:   layerIO,
+		purpose: "conversion of IP addresses for system calls",
+	},
+	{
 		path:    "internal/util/nftable",
 		layer:   layerIO,
 		purpose: "nftables tables that survive being saved, and are restored after any change",
@@ -192,10 +197,11 @@ var ioPackages = []packageSpec{
 		purpose:     "a netlink client for batched requests, large dumps and notifications",
 	},
 	{
-		path:        "vipctl/traffic",
-		layer:       layerIO,
-		peerImports: []string{"internal/util/syncx", "vipctl/internal/moved", "vipctl/kernel", "vipctl/rtnetlink"},
-		purpose:     "cleanup of connections and queued frames after a VIP has moved away",
+		path:  "vipctl/traffic",
+		layer: layerIO,
+		peerImports: []string{"internal/util/sockaddr", "internal/util/syncx", "vipctl/internal/moved", "vipctl/kernel",
+			"vipctl/rtnetlink"},
+		purpose: "the connections of VIPs, and their cleanup with queued frames after a VIP has moved away",
 	},
 	{
 		path:        "vipctl/vmac",

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/internal/util/slicesx"
+	"github.com/quorate/quorate/internal/util/sockaddr"
 	"github.com/quorate/quorate/vipctl/internal/tcpsegment"
 	"github.com/quorate/quorate/vipctl/kernel"
 )
@@ -104,16 +105,14 @@ func provokeResets(k *kernel.Kernel, conns []Conn) error {
 // because the destination may have disappeared, or a firewall may drop the packet.
 func sendIPPacket(dst netip.Addr, packet []byte) error {
 	family := unix.AF_INET6
-	var to unix.Sockaddr = &unix.SockaddrInet6{Addr: dst.As16()}
 	if dst.Is4() {
 		family = unix.AF_INET
-		to = &unix.SockaddrInet4{Addr: dst.As4()}
 	}
 	fd, err := unix.Socket(family, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, unix.IPPROTO_RAW)
 	if err != nil {
 		return fmt.Errorf("reset the connection of %s: open a raw socket: %w", dst, err)
 	}
-	_ = unix.Sendto(fd, packet, 0, to)
+	_ = unix.Sendto(fd, packet, 0, sockaddr.From(netip.AddrPortFrom(dst, 0)))
 	return unix.Close(fd)
 }
 
