@@ -34,8 +34,11 @@ func newDoctorCommand() *cobra.Command {
 		Long: `Inspect every node and test the network between them: ports, multicast, VRRP, gratuitous ARP,
 MTU, clocks and disks. The first line is the verdict: OK, WARNING or BROKEN. Each finding has its
 id from docs/findings.md, and describes the problem, its impact and the fix. Nothing is changed,
-and test packets use addresses that belong to no host. If the daemon is not running, only this
-host is inspected.
+and test packets on the LAN use addresses that belong to no host. If the daemon is not running,
+only this host is inspected.
+
+Each standby is compared with the owner: would it listen on the TCP ports that clients use, are
+those ports open, and does it have routes to the clients? No connection is opened to a service.
 
 Each node also runs the tests of "quorate check" on its file and on the cluster configuration.
 

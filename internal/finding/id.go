@@ -43,6 +43,7 @@ const (
 	NoLAN          ID = "no-lan"
 	Outranked      ID = "outranked"
 	Standby        ID = "standby"
+	StandbyService ID = "standby-service"
 	StopHookFailed ID = "stop-hook-failed"
 	Unanswered     ID = "unanswered"
 	Unfit          ID = "unfit"

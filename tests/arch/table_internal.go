@@ -36,6 +36,7 @@ var internalPackages = []packageSpec{
 		peerImports: []string{"internal/agent", "internal/agent/core", "internal/api", "internal/config",
 			"internal/config/installed", "internal/doctor", "internal/doctor/collect", "internal/keepalived",
 			"internal/cluster", "internal/announce/vrrpspeaker", "internal/doctor/drill", "internal/doctor/diagnose",
+			"internal/doctor/standby",
 			"internal/preflight", "internal/forecast", "internal/host/stale"},
 		purpose: "the operator commands that a node accepts on behalf of the cluster",
 	},
@@ -258,6 +259,13 @@ var internalPackages = []packageSpec{
 		layer:   layerInternal,
 		pure:    true,
 		purpose: "outage analysis for the faults that quorate try injects",
+	},
+	{
+		path:        "internal/doctor/standby",
+		layer:       layerInternal,
+		pure:        true,
+		peerImports: []string{"internal/doctor"},
+		purpose:     "comparison of a standby's listeners, ports and routes with those of the owner",
 	},
 	{
 		path:        "internal/doctor/findinglog",

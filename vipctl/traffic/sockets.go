@@ -116,6 +116,7 @@ type socket struct {
 	state  uint8 // from include/net/tcp_states.h
 	// When the socket last accepted a segment, to within a kernel tick. It is zero if unknown.
 	lastReceived time.Time
+	isIPv6Only   bool // the option IPV6_V6ONLY of a listener
 }
 
 // conn returns both ends of the socket.
@@ -151,6 +152,7 @@ const (
 	sockDiagByFamily    = 20 // SOCK_DIAG_BY_FAMILY in include/uapi/linux/sock_diag.h
 	inetDiagReqBytecode = 1  // INET_DIAG_REQ_BYTECODE in include/uapi/linux/inet_diag.h
 	inetDiagInfo        = 2  // INET_DIAG_INFO, the attribute with a struct tcp_info
+	inetDiagV6Only      = 11 // INET_DIAG_SKV6ONLY
 	sizeofInetDiagMsg   = 72
 )
 
@@ -214,6 +216,9 @@ func parseSocket(entry []byte) (s socket, ok bool) {
 		lastACK  = unsafe.Offsetof(unix.TCPInfo{}.Last_ack_recv)
 	)
 	for kind, info := range rtnetlink.Attributes(entry[sizeofInetDiagMsg:]) {
+		if kind == inetDiagV6Only && len(info) > 0 {
+			s.isIPv6Only = info[0] != 0
+		}
 		// The times mean nothing until the peer has replied to the SYN.
 		if kind == inetDiagInfo && len(info) >= int(lastACK)+4 && s.state != unix.BPF_TCP_SYN_SENT {
 			idle := min(rtnetlink.Uint32(info[lastData:]), rtnetlink.Uint32(info[lastACK:]))

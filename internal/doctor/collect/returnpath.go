@@ -110,8 +110,7 @@ func (f *returnPathFinder) checkSubnet(subnet netip.Prefix, source netip.Addr) (
 func (f *returnPathFinder) lookup(client, source netip.Addr) (where string, isRemote bool) {
 	routes, err := netlink.RouteGetWithOptions(client.AsSlice(), &netlink.RouteGetOptions{SrcAddr: source.AsSlice()})
 	switch {
-	// These are the errors of the route types blackhole, prohibit and unreachable.
-	case errors.Is(err, unix.EINVAL), errors.Is(err, unix.EACCES), errors.Is(err, unix.EHOSTUNREACH):
+	case isDiscarded(err):
 		return "are discarded by a route or rule", true
 	case err != nil || len(routes) == 0:
 		return "", true
@@ -125,4 +124,10 @@ func (f *returnPathFinder) lookup(client, source netip.Addr) (where string, isRe
 		return "", true
 	}
 	return "are routed into the tunnel " + via.Attrs().Name, true
+}
+
+// isDiscarded reports whether err is the result of a lookup that has found a route of the type blackhole,
+// prohibit or unreachable.
+func isDiscarded(err error) bool {
+	return errors.Is(err, unix.EINVAL) || errors.Is(err, unix.EACCES) || errors.Is(err, unix.EHOSTUNREACH)
 }

@@ -47,6 +47,14 @@ var groupCatalog = map[finding.ID]catalogEntry{
 		advice: "repair, start or undrain another node, or give it a priority above 0 in vips.GROUP.priority",
 		topic:  "troubleshooting.md#the-vip-does-not-fail-over",
 	},
+	finding.StandbyService: {
+		cause: "`quorate doctor` has found that a standby lacks a TCP listener, an open port or a route with which " +
+			"the owner serves the clients of a VIP. This is only a note if a hook or a change of role may start the " +
+			"service or add the route, or if no client was seen to need it.",
+		impact: "after a failover to this node, the VIP may be up while its clients get no service",
+		fix:    "start the service, open the port or add the route on the standby, as the message says",
+		topic:  "troubleshooting.md#check-that-a-standby-would-serve-the-clients",
+	},
 	finding.StopHookFailed: {
 		cause: "The `backup` or `fault` hook of a group failed or timed out on a node that has held the group, " +
 			"and has not succeeded there since.",

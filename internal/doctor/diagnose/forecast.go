@@ -173,14 +173,14 @@ func unhealthySuccessorFinding(st nodestatus.Status, groups []string, reason str
 }
 
 // soundNodes returns the nodes that the probes have examined without finding anything that would break a
-// failover.
+// failover, or keep clients from being served afterwards.
 func (e *evaluator) soundNodes() map[string]bool {
 	sound := map[string]bool{}
 	for _, f := range e.facts {
 		sound[f.Name] = f.Preflight != nil
 	}
 	for _, f := range e.findings {
-		if f.Severity >= finding.Broken {
+		if f.Severity >= finding.Broken || f.ID == finding.StandbyService && f.Severity == finding.Warning {
 			delete(sound, f.Node)
 			delete(sound, f.To)
 		}

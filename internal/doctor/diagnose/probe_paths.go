@@ -57,7 +57,7 @@ func describePortFault(from, to *doctor.Facts) string {
 	case receivedCount(to, from.Instance, 0, "", doctor.Large) == 0:
 		return fmt.Sprintf("small UDP datagrams from %s reach %s, but those of %d bytes do not",
 			from.Name, to.Name, from.MaxDatagramSize)
-	case float64(p.Sent-p.Replies) > lossWarningThreshold*float64(p.Sent):
+	case losesProbes(p):
 		return fmt.Sprintf("only %d of %d probes were answered", p.Replies, p.Sent)
 	case from.RenewMS > 0 && p.MedianMS > from.RenewMS:
 		return "the round-trip time is " + humanize.FixedMillis(p.MedianMS)
@@ -65,4 +65,9 @@ func describePortFault(from, to *doctor.Facts) string {
 		return fmt.Sprintf("the path MTU is %d, but lease datagrams can be up to %d bytes", p.PathMTU, from.MaxDatagramSize)
 	}
 	return ""
+}
+
+// losesProbes reports whether enough probes on a path went unanswered to warn about.
+func losesProbes(p doctor.PathStats) bool {
+	return float64(p.Sent-p.Replies) > lossWarningThreshold*float64(p.Sent)
 }

@@ -157,8 +157,7 @@ func (f fault) judge(found reportedFinding, viewer, culprit *host) string {
 // doctorContradiction returns how the doctor contradicts the status on h, or "". The status knows every fault
 // of the table, so none needs a test that only the doctor makes.
 func (h *host) doctorContradiction(f fault) string {
-	var r doctor.Report
-	h.decode(&r, "doctor", "--time", doctor.MinProbeDuration.String())
+	r := h.doctor()
 	problems := slices.DeleteFunc(r.Findings, func(f doctor.Finding) bool { return f.Severity < finding.Warning })
 	forecast := h.status().VIPs[0].Forecast
 	if forecast == nil || len(problems) == 0 {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quorate/quorate/internal/doctor"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/protocol"
 	"github.com/quorate/quorate/internal/util/slicesx"
@@ -44,6 +45,11 @@ func (h *host) decode(v any, args ...string) {
 
 func (h *host) status() (r report) {
 	h.decode(&r, "status")
+	return r
+}
+
+func (h *host) doctor() (r doctor.Report) {
+	h.decode(&r, "doctor", "--time", doctor.MinProbeDuration.String())
 	return r
 }
 

@@ -58,7 +58,7 @@ vips:
     checks: [proxy]
     when_all_fail: release
     vrrp: {id: 51}
-    hooks: { {{.StartHook}}: [{{.Bin}}/start], backup: [{{.Bin}}/stop] }
+    hooks: { {{with .StartHook}}{{.}}: [{{$.Bin}}/start], {{end}}backup: [{{.Bin}}/stop] }
 `))
 
 // A site is one cluster and its network.
@@ -72,7 +72,7 @@ type site struct {
 	witness   *host        // nil with three nodes
 	shared    *lab.Witness // the program on that host
 	token     string       // of the witness
-	startHook string       // active or before_active
+	startHook string       // active, before_active or empty
 }
 
 // A host runs a node or the shared witness.
@@ -226,7 +226,12 @@ func (h *host) shell(script string) {
 	h.must(err)
 }
 
-func (h *host) startService() { h.service = must.Get(h.AcceptTCP(":8080"))(h.site.t) }
+func (h *host) startService() { h.startServiceOn("0.0.0.0") }
+
+func (h *host) startServiceOn(address string) {
+	h.stopService()
+	h.service = must.Get(h.AcceptTCP(address + ":8080"))(h.site.t)
+}
 
 func (h *host) stopService() {
 	if h.service != nil {
