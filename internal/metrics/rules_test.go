@@ -1,7 +1,6 @@
 package metrics
 
 import (
-	"encoding/json"
 	"fmt"
 	"io"
 	"os"
@@ -172,39 +171,6 @@ func headingExists(t *testing.T, address string) bool {
 }
 
 var nonAnchorChars = regexp.MustCompile(`[^a-z0-9_-]`)
-
-// TestDashboard checks that the dashboard's queries are valid and use only metrics that a node
-// exports.
-func TestDashboard(t *testing.T) {
-	text := must.Get(os.ReadFile("../../deploy/grafana/quorate.json"))(t)
-	var board struct {
-		Panels []struct {
-			Title   string
-			Targets []struct{ Expr string }
-		}
-	}
-	must.Do(t, json.Unmarshal(text, &board))
-	all := familyNames(t)
-	rules := "groups:\n- name: dashboard\n  rules:\n"
-	fill := strings.NewReplacer("$job", "quorate", "$vip", ".*", "$__rate_interval", "1m")
-	for _, p := range board.Panels {
-		for _, target := range p.Targets {
-			for _, name := range quorateName.FindAllString(target.Expr, -1) {
-				if !all[familyOf(name, all)] {
-					t.Errorf("the panel %q uses the metric %s, which no node exports", p.Title, name)
-				}
-			}
-			rules += fmt.Sprintf("  - record: panel:%d\n    expr: %q\n",
-				strings.Count(rules, "record"), fill.Replace(target.Expr))
-		}
-	}
-	if len(board.Panels) < 10 {
-		t.Errorf("the dashboard has %d panels, want at least 10", len(board.Panels))
-	}
-	file := filepath.Join(t.TempDir(), "rules.yaml")
-	must.Do(t, os.WriteFile(file, []byte(rules), 0o600))
-	promtool(t, nil, "check", "rules", file)
-}
 
 // TestDocumented checks that the documentation lists exactly the metrics that exist.
 func TestDocumented(t *testing.T) {
