@@ -23,6 +23,13 @@ func gatePlan(all []pkg) ([]phase, error) {
 	prebuild := makeStep("prebuild", "prebuild-releases", "RELEASES="+last)
 	// make test leaves out the tests of this program, and they check the gate's own contents.
 	self := step{name: "runner", packages: []string{"./tests/tools/run"}}
+	// The names of the subtests make the step fail if promtool is missing.
+	monitoring := step{
+		name:     "monitoring",
+		long:     true,
+		only:     []string{"TestRuleCases/promtool", "TestRecordedFaults/promtool", "TestDashboardCases/promtool"},
+		packages: []string{"./internal/metrics"},
+	}
 	scenarios := step{
 		name:     "scenarios",
 		long:     true,
@@ -48,7 +55,7 @@ func gatePlan(all []pkg) ([]phase, error) {
 	controller.long = true
 	return []phase{
 		{
-			append(gateRaceSteps(classify(all)), self),
+			append(gateRaceSteps(classify(all)), self, monitoring),
 			append(simulators, prebuild),
 			// Both steps need the Kubernetes client. In one lane, it is compiled only once.
 			{controller, lintStep},
