@@ -30,11 +30,13 @@ func headline(s *nodestatus.Status, verdict finding.Severity) string {
 
 // describeVIPs describes the groups that are in the worst state.
 func describeVIPs(s *nodestatus.Status, verdict finding.Severity) string {
-	var down, unknown, yielded, comingUp, unhealthy []string
+	var down, unknown, yielded, comingUp, flapping, unhealthy []string
 	for i := range s.VIPs {
 		switch v := &s.VIPs[i]; {
 		case s.IsUnknown(v):
 			unknown = append(unknown, v.Name)
+		case v.IsServed() && v.Flapping != nil:
+			flapping = append(flapping, v.Name)
 		case v.IsServed():
 			if v.OwnerFailing || v.HookFailure != "" {
 				unhealthy = append(unhealthy, v.Name)
@@ -58,6 +60,8 @@ func describeVIPs(s *nodestatus.Status, verdict finding.Severity) string {
 		return "clients may not reach the VIPs"
 	case len(yielded) > 0:
 		return "an external VRRP router holds the VIPs" + ofGroups(s, yielded)
+	case len(flapping) > 0:
+		return "the VIPs" + ofGroups(s, flapping) + " are flapping"
 	case len(unhealthy) > 0:
 		return "all VIPs are up, but the service" + ofGroups(s, unhealthy) + " is unhealthy"
 	}

@@ -42,6 +42,7 @@ func TestHeadlineOfGroups(t *testing.T) {
 		{groups{{ProblemCode: nodestatus.CodeOutranked}}, finding.Warning, "an external VRRP router holds the VIPs"},
 		{groups{{PresumedOpen: true}}, finding.Warning, "n1 cannot tell whether the VIPs are up"},
 		{groups{{Open: true, OwnerFailing: true}}, finding.Warning, "all VIPs are up, but the service is unhealthy"},
+		{groups{{Open: true, Flapping: &nodestatus.Flapping{}}}, finding.Warning, "the VIPs are flapping"},
 		{groups{alone}, finding.Outage, "clients may not reach the VIPs; the next failover would not work"},
 		{groups{good}, finding.Unsafe, "two hosts may hold the same VIP"},
 	} {

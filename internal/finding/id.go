@@ -37,6 +37,7 @@ const (
 // The findings about groups, their health checks and their hooks.
 const (
 	Check          ID = "check"
+	Flapping       ID = "flapping"
 	Group          ID = "group"
 	HookFailed     ID = "hook-failed"
 	Keepalived     ID = "keepalived"

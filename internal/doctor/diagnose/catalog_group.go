@@ -11,6 +11,13 @@ var groupCatalog = map[finding.ID]catalogEntry{
 		fix:    "fix the service or the health check. `quorate explain GROUP` shows the effect on the group",
 		topic:  "health-checks.md#when-a-health-check-fails",
 	},
+	finding.Flapping: {
+		cause: "A group has failed over four times in five minutes, and has not stayed on one node for two " +
+			"minutes since. Planned moves and failed `before_active` hooks do not count.",
+		impact: "each failover interrupts the clients, and can break their connections",
+		advice: "remove the cause that recurs in `quorate events --group GROUP`",
+		topic:  "troubleshooting.md#the-vip-flaps",
+	},
 	finding.Group: {
 		cause: "A group's VIPs are down, or its owner reports a problem with the group. With a `before_active` " +
 			"hook, the VIPs are down in every takeover until that hook has succeeded.",

@@ -145,7 +145,7 @@ func mayExplain(cause, effect nodestatus.Code) bool {
 
 // clientFacing are the codes of the warnings during which clients may not be served although the
 // VIPs are up.
-var clientFacing = codes{codeOwnerFailing, codeOwnerLowered, codeOf(finding.HookFailed)}
+var clientFacing = codes{codeOwnerFailing, codeOwnerLowered, codeOf(finding.HookFailed), codeOf(finding.Flapping)}
 
 // urgency ranks findings by severity, except that a warning about the clients' service comes before the
 // findings about the next failover. Greater values are more urgent.

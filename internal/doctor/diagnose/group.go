@@ -81,6 +81,7 @@ func groupFindings(s nodestatus.Status, v nodestatus.VIPStatus) []Finding {
 		out = append(out, f)
 	}
 	out = slices.Concat(out, conflictFindings(s, &v), hookFindings(s, v), reachabilityFindings(&v))
+	out = append(out, flappingFindings(&v)...) // before the health checks, which show only the latest failure
 	if v.Problem != "" && !covered {
 		out = append(out, withFault(problem, &v))
 	}

@@ -32,7 +32,8 @@ func byCondition(f Finding) mergeKey {
 // its own finding.
 func byCause(f Finding) mergeKey {
 	k := byCondition(f)
-	if f.ID != finding.Standby && f.Code != codeStandbyLowered { // these are about nodes rather than groups
+	isAboutNodes := f.ID == finding.Standby || f.Code == codeStandbyLowered
+	if !isAboutNodes && f.ID != finding.Flapping { // groups that flap together differ in their figures
 		k.message = f.Message
 	}
 	return k
