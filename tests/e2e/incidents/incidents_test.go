@@ -231,6 +231,34 @@ func (s *site) misdiagnosedOutage(cause, fix string) string {
 	return ""
 }
 
+// TestFlapping lets the service fail on whichever node holds the VIP, and checks what an operator sees once
+// the service runs everywhere again.
+func TestFlapping(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	s := newSite(t, shapes[0])
+	s.form()
+	for range 4 {
+		s.awaitOK()
+		owner := s.owner()
+		owner.stopService()
+		s.await("the group has left "+owner.Name, func() string {
+			if v := owner.status().VIPs[0]; !v.Open || v.Owner == owner.Name {
+				return fmt.Sprintf("the group is %+v", v)
+			}
+			return ""
+		})
+		owner.startService()
+	}
+	if *update {
+		time.Sleep(settleTime)
+	}
+	s.wantTranscript(filepath.Join("testdata", "pair", "flapping.txt"))
+	for _, h := range s.hosts {
+		h.mustRun("status", "--wait", "20s")
+	}
+}
+
 // TestIndependentFaults checks that one fault does not hide another, even on the same host.
 func TestIndependentFaults(t *testing.T) {
 	tier.Long(t)

@@ -37,6 +37,7 @@ var masks = []struct {
 	{regexp.MustCompile(`(?m)^(web  +\S+  +\S.*?  +)\S.*?(  10\.0\.0\.200/24)`), "$1...  ...  ...$2"},
 	{regexp.MustCompile(`(?m)(:7950  +)leader(, |$)`), "$1"},
 	{regexp.MustCompile(`(instance|forget) [0-9a-f]{8}`), "$1 ..."},
+	{regexp.MustCompile(`(failovers in) \w+`), "$1 ..."},
 	{regexp.MustCompile(`in the cluster of n\d \(\S+\)`), "in the cluster of NODE"},
 	{regexp.MustCompile("(`quorate remove n.` on) n."), "$1 NODE"},
 	{regexp.MustCompile("run `systemctl (?:enable --now|(re)start) quorate`"), "${1}start the daemon"},

@@ -107,6 +107,7 @@ func TestHAProxy(t *testing.T) {
 	dead = c.failOwner(t, s, "quorate is killed", func(h *host) { h.signal(t, "quorate", "KILL") })
 	dead.startQuorate(t)
 	s.awaitAllNodes(t)
+	s.awaitEndOfFlapping(t)
 	s.wantHealthy(t)
 	s.failOverBoundToVIP(t, c)
 

@@ -43,6 +43,23 @@ func (s *site) wantHealthy(t *testing.T, warnings ...string) {
 	}
 }
 
+// awaitEndOfFlapping waits out the warning that a test causes with four failovers in a row. That takes two
+// minutes.
+func (s *site) awaitEndOfFlapping(t *testing.T) {
+	t.Helper()
+	deadline := time.Now().Add(2*time.Minute + eventually.Slack)
+	isFlapping := func(h *host) bool {
+		out, _ := h.Run("quorate status") // wantHealthy reports a failure
+		return strings.Contains(out, "[flapping]")
+	}
+	for slices.ContainsFunc(s.hosts, isFlapping) {
+		if time.Now().After(deadline) {
+			t.Fatal("the status has the warning flapping long after the last failover, want it to end after two minutes")
+		}
+		time.Sleep(2 * time.Second)
+	}
+}
+
 func (s *site) checkVerdicts(warnings []string) error {
 	verdict := "ok"
 	if len(warnings) > 0 {

@@ -81,6 +81,7 @@ func TestResolver(t *testing.T) {
 	frozen.signal(t, "unbound", "CONT")
 	isolated := c.failOwner(t, s, "the host is isolated", func(h *host) { must.Do(t, h.Isolate()) })
 	must.Do(t, isolated.ClearLoss())
+	s.awaitEndOfFlapping(t) // a stall of the machine can add a fourth failover
 	s.wantHealthy(t)
 
 	// The comment in the file warns that clients discard the replies if unbound listens on 0.0.0.0.

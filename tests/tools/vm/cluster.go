@@ -161,11 +161,13 @@ func (c *cluster) checkHealthy(ctx context.Context) error {
 			if err == nil {
 				err = json.Unmarshal([]byte(out), &st)
 			}
-			onlyClaims := len(st.Findings) > 0
+			onlyExpected := len(st.Findings) > 0
 			for _, f := range st.Findings {
-				onlyClaims = onlyClaims && (f.ID == "duplicate-address" || strings.Contains(f.What, "claimed"))
+				isClaim := f.ID == "duplicate-address" || strings.Contains(f.What, "claimed")
+				isFlapping := f.ID == "flapping" // the run injects one fault after another
+				onlyExpected = onlyExpected && (isFlapping || c.claimsExpected && isClaim)
 			}
-			if err == nil && st.Verdict != "ok" && !(c.claimsExpected && onlyClaims) {
+			if err == nil && st.Verdict != "ok" && !onlyExpected {
 				err = fmt.Errorf("the status of %s is %q, want \"ok\": %s %v", m.name, st.Verdict, st.Error, st.Findings)
 			}
 			errs[i] = err

@@ -40,7 +40,8 @@ left=$(find /etc /usr /var /run -path /var/lib/dpkg -prune -o -name '*quorate*' 
 // moveNodeAddress returns a step that moves the node address from one interface to another. prepare
 // is a script that runs first, and change holds the ip commands that reconfigure the NIC. The step
 // waits until the node is healthy and the VIP has left the old interface. It uses a single ip
-// batch, because each command takes half a second on an emulated machine.
+// batch, because each command takes half a second on an emulated machine. Earlier faults may have
+// left the warning flapping, which is ignored if it is the only one.
 func moveNodeAddress(from, to, prepare, change string) func(context.Context, *machine) error {
 	return func(ctx context.Context, m *machine) error {
 		return script(fmt.Sprintf(`%[4]s
@@ -49,7 +50,8 @@ address del %[1]s/24 dev %[2]s
 %[5]s
 address add %[1]s/24 dev %[3]s
 END
-until quorate status | grep ^OK && ! ip -br address show to %[6]s | grep '^%[2]s[@ ]'; do sleep 1; done`,
+until quorate status | grep -E '^OK|^WARNING: .*\[flapping]$' &&
+	! ip -br address show to %[6]s | grep '^%[2]s[@ ]'; do sleep 1; done`,
 			m.address(), from, to, prepare, change, lab.VIP4.Addr()))(ctx, m)
 	}
 }
