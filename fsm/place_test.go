@@ -317,6 +317,25 @@ func TestChecks(t *testing.T) {
 	}
 }
 
+// A node that lacks its own address fails no health check, so it remains the last resort of a group with
+// AllFailRelease.
+func TestLostAddressNeverReleases(t *testing.T) {
+	g := group("web", "10.0.0.1/24")
+	g.WhenAllFail = AllFailRelease
+	sc := newScene(t, 2, doc(g)).on("web=n1", ReasonFirstOwner)
+	setLost := func(name string, lost bool) { sc.node(name, func(n *NodeView) { put(&n.NoAdverts, "web", lost) }) }
+	sc.failing("web", "n1", "n2")
+	setLost("n1", true)
+	setLost("n2", true)
+	sc.want("")
+	sc.alive("n1", false)
+	sc.want("web=n2:owner-lost")
+	sc.alive("n1", true)
+	sc.want("")
+	setLost("n2", false) // n2 now fails a health check
+	sc.want("web=n1:check-failed")
+}
+
 // TestServedGroupAvoidsNodeThatFailedToOpen checks that a group that is served despite a failing
 // health check does not move to a node that recently failed to bring it up.
 func TestServedGroupAvoidsNodeThatFailedToOpen(t *testing.T) {

@@ -91,7 +91,7 @@ func (p *plan) failingPenalty(group, n int) int {
 	switch {
 	case p.attempts[groupOnNode{group, n}]:
 		return penaltyBackingOff
-	case p.groups[group].WhenAllFail == AllFailRelease, p.hasFailedToStart(group, n):
+	case p.shouldRelease(group, n), p.hasFailedToStart(group, n):
 		return penaltyExcluded
 	case backingOff && gaveUp:
 		// The group is down, but passing it between nodes that are backing off would never end.

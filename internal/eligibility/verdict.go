@@ -99,6 +99,12 @@ func (v Verdict) HasFault() bool {
 	return slices.ContainsFunc(v, func(o Obstacle) bool { return o.IsFault() })
 }
 
+// IsExcludedByRelease reports whether "when_all_fail: release" keeps the node from being the last resort.
+// That setting concerns only health checks, and not a node that lacks an address of its own.
+func (o Obstacle) IsExcludedByRelease() bool {
+	return o.FailsCheck && o.Group.WhenAllFail == fsm.AllFailRelease
+}
+
 // Predicate completes a sentence whose subject is the node, and calls the group by the given words.
 func (o Obstacle) Predicate(group string) string { return o.expand(o.predicate, group) }
 

@@ -147,8 +147,7 @@ func (s *scenario) lackOfSuccessor(g *fsm.Group) nodestatus.Outcome {
 // isRuledOutAnyway reports whether a node would not get a group even if it were operational.
 func isRuledOutAnyway(v eligibility.Verdict) bool {
 	return slices.ContainsFunc(v, func(o eligibility.Obstacle) bool {
-		releases := o.Effect == eligibility.Failing && o.Group.WhenAllFail == fsm.AllFailRelease
-		return o.Reason != eligibility.NotOperational && (o.Effect == eligibility.Excluded || releases)
+		return o.Reason != eligibility.NotOperational && (o.Effect == eligibility.Excluded || o.IsExcludedByRelease())
 	})
 }
 
@@ -191,7 +190,7 @@ func describeExclusion(node string, v eligibility.Verdict) string {
 	switch {
 	case worst.Effect == eligibility.Excluded:
 		return worst.String()
-	case worst.Effect == eligibility.Failing && worst.Group.WhenAllFail == fsm.AllFailRelease:
+	case worst.IsExcludedByRelease():
 		return worst.String() + ", and when_all_fail is release"
 	case worst.Effect == eligibility.Failing:
 		return worst.String()

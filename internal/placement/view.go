@@ -55,6 +55,9 @@ func addReport(n *fsm.NodeView, group string, r Report, isOwner bool) {
 	} else if r.StartFailed {
 		mapsx.Set(&n.StartFailed, group, true)
 	}
+	if r.Unfit == election.UnfitNoAdvertSource {
+		mapsx.Set(&n.NoAdverts, group, true)
+	}
 	switch eligibility.Of(r.Unfit).Effect {
 	case eligibility.Avoided:
 		mapsx.Set(&n.Unproven, group, true)
@@ -75,6 +78,7 @@ func addReport(n *fsm.NodeView, group string, r Report, isOwner bool) {
 func DropCheckResults(v *fsm.PlacementView) {
 	for id, n := range v.Nodes {
 		n.Failing = nil
+		n.NoAdverts = nil
 		n.Adjust = nil
 		v.Nodes[id] = n
 	}
