@@ -75,6 +75,9 @@ func (h Host) Reconcile(
 	if out.Loopback, err = InspectLoopback(h.Kernel, v); err != nil {
 		return core.ReconcileResult{Err: err}
 	}
+	if out.LostAddress, err = h.cache.ownIPv4.update(v, vips); err != nil {
+		return core.ReconcileResult{Err: err}
+	}
 	var all []vipctl.Address
 	for _, g := range held {
 		at := h.macs.locate(g.Addrs)

@@ -1,10 +1,53 @@
 package kernel
 
 import (
+	"errors"
 	"net/netip"
+	"slices"
 
 	"golang.org/x/sys/unix"
 )
+
+// OwnIPv4 returns the host's own IPv4 addresses by interface name. It omits VIPs, and the addresses on
+// the loopback interface and on virtual MAC interfaces.
+func (s *Snapshot) OwnIPv4() (map[string][]netip.Addr, error) {
+	s.k.configMu.Lock()
+	defer s.k.configMu.Unlock()
+	byIndex := map[int][]netip.Addr{}
+	for _, a := range s.hostAddrs() {
+		// Without IFA_PROTO, hostAddrs includes the VIPs of other clusters.
+		isOtherVIP := s.isMarked(a) && s.isHeldByOtherDaemon(a.addr())
+		if a.isRoutableIPv4() && !isOtherVIP {
+			byIndex[a.index] = append(byIndex[a.index], a.addr())
+		}
+	}
+	byName := make(map[string][]netip.Addr, len(byIndex))
+	for index, addrs := range byIndex {
+		switch name, err := s.k.LinkName(index); {
+		case err == nil:
+			byName[name] = addrs
+		case !errors.Is(err, ErrNoLink):
+			return nil, err
+		}
+	}
+	return byName, nil
+}
+
+// MasterHasOwnIPv4 reports whether the named interface is a port of a bridge or bond on which the host has
+// an IPv4 address of its own. The error wraps ErrNoLink if the interface does not exist.
+func (s *Snapshot) MasterHasOwnIPv4(name string) (bool, error) {
+	s.k.configMu.Lock()
+	defer s.k.configMu.Unlock()
+	l, err := s.lookupLink(name)
+	if err != nil {
+		return false, err
+	}
+	return slices.ContainsFunc(l.masterNetworks, address.isRoutableIPv4), nil
+}
+
+// isRoutableIPv4 rules out 169.254.0.0/16, from which some DHCP clients take an address when their lease
+// has expired.
+func (a address) isRoutableIPv4() bool { return a.addr().Is4() && !a.addr().IsLinkLocalUnicast() }
 
 // findMisordered returns the IPv4 VIPs on an interface that precede the host's own address in the
 // same network, as the keys whose value is true.
