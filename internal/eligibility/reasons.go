@@ -19,7 +19,7 @@ const (
 	None     Effect = iota
 	Avoided         // the node is eligible, but others are preferred
 	LacksLAN        // the node gets the group only if no node that reaches the LAN can take it
-	Failing         // the node is the last resort, and only with when_all_fail: keep
+	Failing         // the node is the last resort; see Obstacle.IsExcludedByRelease
 	Excluded        // the node does not get the group
 )
 
@@ -155,10 +155,10 @@ var reported = named(map[election.Unfit]*Reason{
 		detail:    "the service failed when the node last owned the group, and the node is backing off",
 		repair:    "repair the service on {node}, and then wait for the next attempt or run `quorate rerun`"},
 	election.UnfitNoAdvertSource: {Effect: Failing, HidesRole: true,
-		predicate: "cannot advertise {group}",
-		detail:    "the interface has no address to send VRRP adverts from",
-		summary:   "the interface has no address to send VRRP adverts from",
-		repair:    "give that interface on {node} an address"},
+		predicate: "lacks an address of its own for {group}",
+		detail:    "the interface has lost its IPv4 address, or has none to send VRRP adverts from",
+		summary:   "the interface has lost its IPv4 address, or has none to send VRRP adverts from",
+		repair:    "give that interface on {node} an address; check its network configuration or DHCP lease"},
 	election.UnfitNoLAN: {Effect: LacksLAN, Overridable: true,
 		predicate: "cannot reach the LAN of {group}, although other nodes can",
 		repair:    checkVLAN},

@@ -6,7 +6,7 @@ import "github.com/quorate/quorate/internal/finding"
 var groupCatalog = map[finding.ID]catalogEntry{
 	finding.Check: {
 		cause: "A health check fails, a tracked interface is down, or the node cannot reach the VIPs' " +
-			"LAN or send VRRP adverts. The message says which.",
+			"LAN, has lost its own address there, or cannot send VRRP adverts. The message says which.",
 		impact: "the service behind the VIP may be unavailable",
 		fix:    "fix the service or the health check. `quorate explain GROUP` shows the effect on the group",
 		topic:  "health-checks.md#when-a-health-check-fails",

@@ -64,6 +64,7 @@ var explanations = []explanation{
 	{codesOf(finding.Device),
 		ineligibleCodes(election.UnfitNoDevice, election.UnfitNoCarrier, election.UnfitNoLAN, election.UnfitCutOff), sameNode},
 	{append(codes{codeNodeInterfaceDown}, cutOffCodes...), pathCodes, isOnAllPaths},
+	{codesOf(finding.AddressGone), append(ineligibleCodes(election.UnfitNoAdvertSource), codeOf(finding.Check)), lacksOwnAddress},
 
 	// The nodes disagree about the witness.
 	{codes{codeOtherWitness}, codesOf(finding.Witness), anySubject},

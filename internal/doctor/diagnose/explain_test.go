@@ -46,6 +46,11 @@ var incidents = map[string]struct {
 		"address-gone@n1", "no-quorum<address-gone", "vip-unknown@n1<no-quorum", "vip-unknown@n1<no-quorum",
 		"node-silent@n2<address-gone", "node-silent@n3<address-gone",
 	}},
+	"the node address is gone from the interface of a VIP": {func(s *nodestatus.Status) {
+		s.NodeAddressMissing = "not an address of this host"
+		s.VIPs[0].Problem = "interface eth0 has lost its own IPv4 address"
+		s.VIPs[0].ProblemCode = "no-source-address"
+	}, []string{"address-gone@n1", "no-source-address@n1<address-gone"}},
 	"one node has another key, and one is down": {func(s *nodestatus.Status) {
 		isolate(s)
 		s.Members[2].Address = "10.0.0.3:7950"

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/nodestatus"
 )
@@ -136,6 +137,11 @@ func concernsPeer(cause, effect *Finding) bool {
 func losesLink(cause, effect *Finding) bool {
 	return fromNode(cause, effect) &&
 		(effect.scope.failing == nodestatus.CodeInterfaceDown || effect.scope.failing == codeLacksLAN)
+}
+
+// lacksOwnAddress reports whether the effect says that an interface of the cause's node lacks an address.
+func lacksOwnAddress(cause, effect *Finding) bool {
+	return fromNode(cause, effect) && effect.scope.failing == nodestatus.IneligibleCode(election.UnfitNoAdvertSource)
 }
 
 // dependsOnInterface reports whether the effect is about the cause's node, and about no other interface.

@@ -16,7 +16,11 @@ func (gs *Groups) UpdateHistory() {
 	gs.table.forEachMatching(wasAdvanced, func(g *group) {
 		if g.history.WasOwner() && !g.isOwner() {
 			health := g.health.status()
-			g.history.OnMovedAway(health.failingNames, health.weightedNames)
+			failing := health.failingNames
+			if g.eligibility.ownAddressProblem() != "" {
+				failing = append(failing, election.UnfitNoAdvertSource.String())
+			}
+			g.history.OnMovedAway(failing, health.weightedNames)
 		}
 		g.history.Update(history.GroupState{
 			Stage:       g.lifecycle.phase.stage(),

@@ -124,6 +124,7 @@ func (gs *Groups) onReconcileResult(ev core.ReconcileResult) {
 		return
 	}
 	gs.setUninstallable(ev.Uninstallable)
+	gs.trackAddressLosses(ev.LostAddress)
 	gs.setCoalescingNICs(ev.CoalescingNICs)
 	if ev.NetworksChanged {
 		for _, g := range gs.table.all() {

@@ -17,8 +17,8 @@ import (
 
 // isRoutine reports whether the group is settled and has nothing to report but its phase, and will
 // remain so until its state machine is scheduled. VRRP (also an advertiser's), BGP, before_active,
-// owner-only health checks, holding without a quorum and relayed connections rule that out, because
-// their state changes with time or with the reports of other nodes.
+// owner-only health checks, holding without a quorum, relayed connections and a lost address rule that
+// out, because their state changes with time or with the reports of other nodes.
 func (g *group) isRoutine() bool {
 	if g.lifecycle.dirty || !g.groups.PreviousRun.Done || !g.isSettled() {
 		return false
@@ -27,7 +27,7 @@ func (g *group) isRoutine() bool {
 	if dependsOnVRRP || g.def.UsesBGP() || g.hasBeforeActive() || len(g.ownerOnlyChecks()) > 0 {
 		return false
 	}
-	if holdsOnQuorumLoss(g.def) || g.change.isRemoving() || g.relay.isActive() {
+	if holdsOnQuorumLoss(g.def) || g.change.isRemoving() || g.relay.isActive() || g.eligibility.mayLackOwnAddress() {
 		return false
 	}
 	return !g.health.mayHaveOtherRole() && !g.health.isPending() && g.computeReport() == g.routineReport()

@@ -67,8 +67,8 @@ func (v View) NotifyGates(ev vrrpcompat.Event) {
 
 // An owner without an address of its own on a virtual router's interface cannot send adverts there.
 // An external backup would then take over, and two hosts would serve the VIPs. The group therefore
-// moves to a node that can send adverts (see ShouldHandOff). If no node can, the owner keeps the
-// group, because there may be no external router at all. It then yields to any Active external
+// moves to a node that can send adverts (see groups/ownaddress.go). If no node can, the owner keeps
+// the group, because there may be no external router at all. It then yields to any Active external
 // router, because that router cannot receive its adverts (see cannotSendTo).
 
 // cannotSendTo reports whether this node cannot send adverts to a router that it receives adverts
@@ -119,25 +119,4 @@ func (v View) LogNoSourceChange() {
 	v.loggedNoSource = lacksSource
 	v.MarkDirty()
 	v.Shared.RenewSoon()
-}
-
-// ShouldHandOff reports whether the group should be on another node because this node cannot send
-// adverts. The condition (election.UnfitNoAdvertSource) is treated like a failing health check, and
-// the owner keeps serving until the group is reassigned.
-//
-// An owner reports the condition only while another node could take the group. If every node
-// reported it, a group configured with "when_all_fail: release" would go down, although there may
-// be no external router that needs the adverts. For the same reason, no node reports it while the
-// group has no owner.
-func (v View) ShouldHandOff() bool {
-	if v.NoSourceProblem() == "" {
-		return false
-	}
-	switch owner := v.Shared.GroupOwner(v.Def.Name); {
-	case owner.IsZero():
-		return false
-	case owner != v.Shared.Self.ID:
-		return true
-	}
-	return v.Shared.AnyOtherNode(func(n fsm.Node) bool { return v.Shared.CanTakeOver(*v.Def, n) })
 }
