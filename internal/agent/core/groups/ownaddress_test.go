@@ -200,3 +200,23 @@ func TestAddressLossWithoutCarrier(t *testing.T) {
 	p.wantMoves("with carrier", time.Second)
 	p.wantReport("with carrier, but still without the address", election.UnfitNoAdvertSource)
 }
+
+// A node that lacks only its address is the last resort even with when_all_fail: release. That must not
+// apply to a node whose health check has no result yet, or fails.
+func TestAddressLossHidesNoHealthCheck(t *testing.T) {
+	s := coretest.NewOwnerWithChecks(t, fsm.Check{Name: "primary", SelectsRole: true})
+	s.AssignToOther()
+	s.LostAddress = []string{"eth0"}
+	wantReport := func(when string, want election.Unfit) {
+		t.Helper()
+		s.Advance(handOffTime)
+		if got := reportedReason(s); got != want {
+			t.Errorf("%s, a standby without its address reports %q, want %q", when, got, want)
+		}
+	}
+	wantReport("before the first result", election.UnfitCheckFailed)
+	s.SetCheckResult("primary", false)
+	wantReport("as a replica", election.UnfitCheckFailed)
+	s.SetCheckResult("primary", true)
+	wantReport("as the primary", election.UnfitNoAdvertSource)
+}
