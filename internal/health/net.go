@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -13,6 +14,7 @@ import (
 	"net/textproto"
 	"net/url"
 	"regexp"
+	"sync"
 	"sync/atomic"
 
 	"github.com/quorate/quorate/fsm"
@@ -73,14 +75,10 @@ func sendRequest(ctx context.Context, c fsm.HTTPCheck, target *url.URL) (*http.R
 	if err != nil {
 		return nil, nil, err
 	}
-	dialed := make(chan net.Conn, 1) // a Transport retries only on connections that it has reused
+	var dialing dialRecord
 	transport := &http.Transport{
 		DialContext: func(_ context.Context, _, address string) (net.Conn, error) {
-			conn, err := dial(ctx, address)
-			if err == nil {
-				dialed <- conn
-			}
-			return conn, err
+			return dialing.dial(ctx, address)
 		},
 		TLSClientConfig:        config,
 		DisableKeepAlives:      true,
@@ -100,19 +98,43 @@ func sendRequest(ctx context.Context, c fsm.HTTPCheck, target *url.URL) (*http.R
 		request.SetBasicAuth(target.User.Username(), password)
 	}
 	response, err := transport.RoundTrip(request)
+	conn, dialErr := dialing.result()
 	switch {
 	case err == nil:
-		return response, <-dialed, nil
+		return response, conn, nil
 	case hasResponded.Load():
 		return nil, nil, responseError(ctx, err)
 	}
-	return nil, nil, connectError(ctx, target, err)
+	return nil, nil, connectError(ctx, target, cmp.Or(dialErr, err))
+}
+
+// A dialRecord keeps the result of a Transport's dial. After a timeout, the Transport itself does not tell
+// whether the name lookup, the connection or the response has timed out. A Transport dials only once,
+// because it retries only on connections that it has reused.
+type dialRecord struct {
+	mu   sync.Mutex // held during the dial
+	conn net.Conn
+	err  error
+}
+
+func (d *dialRecord) dial(ctx context.Context, address string) (net.Conn, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.conn, d.err = dial(ctx, address)
+	return d.conn, d.err
+}
+
+// result waits for a dial that is in progress. Both results are nil if none has started.
+func (d *dialRecord) result() (net.Conn, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.conn, d.err
 }
 
 // connectError is like netError, but does not name a host that may be a part of a password.
 func connectError(ctx context.Context, target *url.URL, err error) error {
 	if lookup, ok := errors.AsType[*net.DNSError](err); ok && redact.HostMayBeSecret(target) {
-		err = fmt.Errorf("look up the URL's host: %s; if its credentials contain /, ? or #, percent-encode them", lookup.Err)
+		return fmt.Errorf("look up the URL's host: %s; if its credentials contain /, ? or #, percent-encode them", lookup.Err)
 	}
 	return netError(ctx, err)
 }
@@ -214,10 +236,20 @@ func tcpProbe(address string) probe {
 // errTimeout is returned by a run that timed out while waiting for the network.
 var errTimeout = errors.New("timed out")
 
-// netError returns errTimeout if ctx is done or err is a network timeout, and err otherwise.
+// netError returns an error that matches errTimeout if ctx is done or err is a network timeout, and err
+// otherwise. It keeps the error of a name lookup or a dial, which says what did not respond. The errors
+// of later steps only repeat that the time is over.
 func netError(ctx context.Context, err error) error {
-	if timeout := net.Error(nil); ctx.Err() != nil || errors.As(err, &timeout) && timeout.Timeout() {
-		return errTimeout
+	timeout, isNetError := errors.AsType[net.Error](err)
+	isTimeout := isNetError && timeout.Timeout()
+	_, isLookup := errors.AsType[*net.DNSError](err)
+	op, isOp := errors.AsType[*net.OpError](err)
+	isDial := isOp && op.Op == "dial"
+	switch {
+	case !isTimeout && ctx.Err() == nil:
+		return err
+	case (isLookup || isDial) && !errors.Is(err, context.Canceled):
+		return fmt.Errorf("%w: %w", errTimeout, err)
 	}
-	return err
+	return errTimeout
 }

@@ -241,6 +241,26 @@ func TestTCP(t *testing.T) {
 	}
 }
 
+// A check that times out in a name lookup must not look like a service that does not respond.
+func TestTimeoutKeepsLookupError(t *testing.T) {
+	dialer.Resolver = &net.Resolver{PreferGo: true, Dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}}
+	t.Cleanup(func() { dialer.Resolver = nil })
+	const want = "timed out: dial tcp: lookup db.invalid"
+	expectRun(t, fsm.Check{TCP: "db.invalid:80"}, shortTimeout, want)
+	expectRun(t, fsm.Check{HTTP: &fsm.HTTPCheck{URL: "http://db.invalid/"}}, shortTimeout, want)
+
+	ctx, cancel := context.WithTimeout(t.Context(), shortTimeout)
+	defer cancel()
+	check := fsm.Check{HTTP: &fsm.HTTPCheck{URL: "http://s3cret.invalid/rest@db.invalid/"}}
+	got := fmt.Sprint(buildProbe(spec{check: check}, "n1")(ctx))
+	if !strings.Contains(got, "look up the URL's host") || strings.Contains(got, "s3cret") {
+		t.Errorf("health check whose host may be a secret failed with %q, want a failed lookup without the name", got)
+	}
+}
+
 // TestICMP pings the loopback address over IPv4 and IPv6.
 func TestICMP(t *testing.T) {
 	if os.Geteuid() != 0 {
