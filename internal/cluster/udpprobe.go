@@ -32,7 +32,7 @@ type udpProbe struct {
 
 // describe marks the members to which only TCP passes, and requests new probes unless some are
 // running. It skips the members to which TCP is known to fail, and a shared witness, which replies
-// to no ping.
+// to no ping (see witnessSilence).
 func (p *udpProbe) describe(now time.Time, s *nodestatus.Status) {
 	tcpFails := map[string]bool{}
 	for _, l := range s.Links {

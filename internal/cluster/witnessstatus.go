@@ -29,6 +29,7 @@ func (w *witnessClient) describe(s *nodestatus.Status) {
 		s.Witness = w.addr().String()
 		w.describeRegistration(s)
 		w.describeDisk(s)
+		w.describeUDP(s)
 	}
 	if w.addr().IsValid() {
 		s.PreviousWitness = w.previousVoter()

@@ -95,6 +95,35 @@ vips: {web: {addresses: [10.0.0.200/24], checks: [svc]}}
 	})
 }
 
+// TestWitnessWithoutUDPIsNamed checks that the nodes blame UDP if a shared witness still accepts their
+// registrations, and never while the witness is down or starts again.
+func TestWitnessWithoutUDPIsNamed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const evidence = "reaches witness over TCP, but not over UDP"
+		c, w := newPair(t, 1)
+		c.form()
+		c.awaitThreeVoters()
+		wantNoEvidence := func(h *host, _ []diagnose.Finding) { h.wantNoReport(evidence) }
+		w.kill()
+		c.sampleFindings(20*time.Second, 250*time.Millisecond, wantNoEvidence)
+		w.start()
+		c.sampleFindings(20*time.Second, 250*time.Millisecond, wantNoEvidence)
+
+		c.net.cutUDP(w.at.Addr())
+		c.sampleFindings(15*time.Second, time.Second, func(*host, []diagnose.Finding) {})
+		c.sampleFindings(time.Minute, time.Second, func(h *host, all []diagnose.Finding) {
+			if len(all) == 0 || !strings.Contains(all[0].Message, evidence) {
+				c.fail("without UDP to the witness, %s reports %+v, want %q first", h.name(), all, evidence)
+			}
+		})
+
+		w.kill()
+		c.sampleFindings(15*time.Second, time.Second, func(*host, []diagnose.Finding) {})
+		c.sampleFindings(10*time.Second, time.Second, wantNoEvidence)
+		c.killAll()
+	})
+}
+
 // TestBlockedUDPIsNamed checks that a node blames UDP if only TCP passes, and never after a partition,
 // although its last TCP connections succeeded then too.
 func TestBlockedUDPIsNamed(t *testing.T) {
