@@ -1,6 +1,8 @@
 package diagnose
 
 import (
+	"fmt"
+
 	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
@@ -36,7 +38,9 @@ func (e hostEvaluator) checkDisk() {
 	switch {
 	case d.Path == "":
 	case d.Problem != "":
-		e.addHostFinding(finding.Broken, finding.Disk, "%s: %s", d.Path, d.Problem)
+		// The advice of the catalog is for a slow disk.
+		e.addAdvisedFinding(finding.Broken, finding.Disk, nodestatus.Subject{Node: e.Name},
+			d.Path+": "+d.Problem, fmt.Sprintf(diskAdvice, e.Name))
 	case d.PendingMS >= brokenDiskMS || d.Writes > 0 && d.MedianMS >= brokenDiskMS:
 		e.addHostFinding(finding.Broken, finding.Disk, "%s: fsync takes %s or longer",
 			d.Path, humanize.FixedMillis(max(d.MedianMS, d.PendingMS)))

@@ -86,6 +86,9 @@ func (in incident) checkSteadyState(culprit *host) {
 	s.wantTranscript(filepath.Join("testdata", in.name()+".txt"))
 	log := culprit.peer().watchLog()
 	s.await("doctor agrees with the forecast", func() string { return culprit.peer().doctorContradiction(in.fault) })
+	if culprit.disk != nil && !culprit.isWitness() { // such a node may be unable to make a forecast itself
+		s.await("doctor has the same verdict on both nodes", func() string { return doctorDisagreement(culprit, culprit.peer()) })
+	}
 	if in.fault.keepsContact {
 		log.awaitIdle(idleTime)
 	}
@@ -171,6 +174,17 @@ func (h *host) doctorContradiction(f fault) string {
 			h.Name, wouldBreak, result, problems)
 	}
 	return ""
+}
+
+// doctorDisagreement returns how the verdicts of the doctor on two nodes differ, or "".
+func doctorDisagreement(a, b *host) string {
+	var onA, onB doctor.Report
+	a.decode(&onA, "doctor", "--time", doctor.MinProbeDuration.String())
+	b.decode(&onB, "doctor", "--time", doctor.MinProbeDuration.String())
+	if (onA.Broken > 0) == (onB.Broken > 0) {
+		return ""
+	}
+	return fmt.Sprintf("doctor has %d broken findings on %s, and %d on %s", onA.Broken, a.Name, onB.Broken, b.Name)
 }
 
 // outages lists what may keep the standbys from a group whose service has died on the owner.
