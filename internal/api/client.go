@@ -310,7 +310,8 @@ func (c *Client) wrapConnError(ctx context.Context, timeout time.Duration, err e
 			"%[2]s NAME, then log in again), or group %[3]s for read-only access", c.path, socketGroup, readGroup)
 	case errors.Is(err, syscall.EAGAIN):
 		return newError(ErrNoResponse,
-			"the daemon at %s is not accepting connections: it is frozen or overloaded; check its log", c.path)
+			"the daemon at %s is not accepting connections (%v): it is frozen or overloaded; check its log",
+			c.path, syscall.EAGAIN)
 	case errors.Is(context.Cause(ctx), ErrNoResponse):
 		return newError(ErrNoResponse, "the daemon at %s accepted the connection but did not respond within %s: it "+
 			"is frozen or overloaded; check its log", c.path, timeout)

@@ -10,7 +10,12 @@ import (
 
 	"github.com/quorate/quorate/election/peerlink"
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/util/subprocess"
 )
+
+// maxLinkErrorLen limits the error of a connection, in runes. Findings quote it, and a peer can supply
+// a part of it.
+const maxLinkErrorLen = 300
 
 // linkStatuses returns the result of the latest connection attempt to each peer that has been
 // dialed.
@@ -58,7 +63,7 @@ func newLinkStatus(addr netip.AddrPort, err error) nodestatus.LinkStatus {
 	case errors.As(err, &refused):
 		l.State = nodestatus.LinkState(refused.Reason.String())
 		l.Cluster = refused.Cluster
-		l.Detail = refused.Detail
+		l.Detail = subprocess.OneLine(refused.Detail, maxLinkErrorLen)
 		return l
 	case errors.Is(err, syscall.ECONNREFUSED):
 		l.State = nodestatus.LinkClosed
@@ -68,9 +73,20 @@ func newLinkStatus(addr netip.AddrPort, err error) nodestatus.LinkStatus {
 	default:
 		l.State = nodestatus.LinkNoReply
 	}
-	l.Detail = err.Error()
-	for cause := err; cause != nil; cause = errors.Unwrap(cause) {
-		l.Cause = cause.Error()
-	}
+	l.Detail = subprocess.OneLine(err.Error(), maxLinkErrorLen)
+	l.Cause = subprocess.OneLine(innermostError(err).Error(), maxLinkErrorLen)
 	return l
+}
+
+// innermostError returns the end of err's chain. Of several wrapped errors it follows the last, because
+// a sentinel precedes the cause.
+func innermostError(err error) error {
+	if joined, ok := err.(interface{ Unwrap() []error }); ok {
+		all := joined.Unwrap()
+		return innermostError(all[len(all)-1])
+	}
+	if inner := errors.Unwrap(err); inner != nil {
+		return innermostError(inner)
+	}
+	return err
 }

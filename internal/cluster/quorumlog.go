@@ -3,6 +3,7 @@ package cluster
 import (
 	"log/slog"
 
+	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/internal/nodestatus"
 )
 
@@ -23,6 +24,9 @@ func (q *quorumLogger) update(log *slog.Logger, s nodestatus.Status) {
 		if m.Voter && !m.Alive {
 			unreachable = append(unreachable, m.Name)
 		}
+	}
+	if connErrors := diagnose.ConnectionErrors(s, unreachable...); connErrors != "" {
+		log = log.With("error", connErrors)
 	}
 	log.Error("lost quorum: this node cannot reach a majority of voters", "unreachable", unreachable)
 }

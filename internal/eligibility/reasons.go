@@ -145,7 +145,8 @@ var reported = named(map[election.Unfit]*Reason{
 	election.UnfitCheckFailed: {Effect: Failing, FailsCheck: true, HidesRole: true,
 		predicate: failsCheck,
 		detail:    "a health check is failing, or a tracked interface is down",
-		repair:    "repair the service on {node}, or whatever else the health check tests"},
+		repair: "repair the service on {node}, whatever else the health check tests, or the check itself " +
+			"(`quorate explain GROUP` shows a script's output)"},
 	election.UnfitRoleCheckFailed: {Effect: Failing, FailsCheck: true, Chosen: true,
 		predicate: failsCheck,
 		detail:    "the node is in another role, according to a health check with selects_role",

@@ -316,7 +316,7 @@ func (s *sender) errorHint(err error, length int, source netip.Addr) string {
 	case errors.Is(err, unix.ENODEV), errors.Is(err, unix.ENXIO):
 		return fmt.Sprintf(" (%s was deleted)", s.key.via)
 	case errors.Is(err, unix.EPERM):
-		return " (a firewall on this host blocks outgoing protocol 112)"
+		return " (a firewall on this host may block outgoing protocol 112)"
 	}
 	return ""
 }

@@ -97,9 +97,9 @@ func explainDialError(t token.Join, err error, now time.Time) error {
 			"failed attempts; %s: %w", t.Addr, newTokenHint, err)
 	case errors.As(err, &timeout) && timeout.Timeout(), errors.Is(err, syscall.EHOSTUNREACH),
 		errors.Is(err, syscall.ENETUNREACH):
-		return fmt.Errorf("cannot reach %s: check that the host is up and that the firewall allows TCP port %d. If "+
-			"this host must use another address to reach it, run `quorate init --undo` there, and init again "+
-			"with --address: %w", t.Addr, t.Addr.Port(), err)
+		return fmt.Errorf("cannot reach %s: check that the host is up, the route to it, and that the firewall allows "+
+			"TCP port %d. If this host must use another address to reach it, run `quorate init --undo` there, and "+
+			"init again with --address: %w", t.Addr, t.Addr.Port(), err)
 	}
 	return fmt.Errorf("unexpected response from %s; %s: %w", t.Addr, newTokenHint, err)
 }

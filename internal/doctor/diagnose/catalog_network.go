@@ -62,15 +62,15 @@ var pathCatalog = map[finding.ID]catalogEntry{
 	finding.TCP: {
 		cause:  "A node cannot open a TCP connection to the node port of another.",
 		impact: "Raft uses TCP on the node port, so these nodes cannot replicate the log or elect each other",
-		advice: "allow TCP on the node port between all nodes in both directions (`nft list ruleset`, security groups)",
+		advice: suspectFirewall("TCP on the node port between all nodes in both directions"),
 		okText: "TCP works between all nodes on the node port",
 		topic:  "install.md#firewall-ports",
 	},
 	finding.UDP: {
 		cause:  "UDP datagrams on the node port do not get from one node to another.",
 		impact: "leases and failure detection use UDP on the node port, so these nodes cannot confirm each other's leases",
-		advice: "allow UDP on the node port between all nodes in both directions (`nft list ruleset`, security " +
-			"groups), and check `quorate status` for rejected peers",
+		advice: suspectFirewall("UDP on the node port between all nodes in both directions") +
+			", and check `quorate status` for rejected peers",
 		okText: "UDP works between all nodes on the node port",
 		topic:  "install.md#firewall-ports",
 	},

@@ -40,7 +40,8 @@ func findMismatch(s nodestatus.Status) (f Finding, found bool) {
 	var id finding.ID
 	isNew := s.ClusterID == "" && !AwaitsQuorum(s)
 	healthy := 0
-	var members, names, clusters []string
+	var members, names []string
+	var links []nodestatus.LinkStatus
 	for _, l := range s.Links {
 		m, member := slicesx.Find(s.Members, func(m nodestatus.MemberStatus) bool { return m.Address == l.Address })
 		linkID := finding.ID(l.State)
@@ -54,7 +55,7 @@ func findMismatch(s nodestatus.Status) (f Finding, found bool) {
 			id = linkID
 			members = append(members, m.Name)
 			names = append(names, memberLabel(m, l.Address))
-			clusters = append(clusters, l.Cluster)
+			links = append(links, l)
 		}
 	}
 	if id == "" {
@@ -75,8 +76,11 @@ func findMismatch(s nodestatus.Status) (f Finding, found bool) {
 	}
 	nodes := strings.NewReplacer("{node}", differs, "{other}", from)
 	f = newFinding(id, quorumFaultSeverity(s), nodes.Replace(text.message), nodes.Replace(text.advice))
-	if peerCluster := clusters[0]; peerCluster != "" {
+	if peerCluster := links[0].Cluster; peerCluster != "" {
 		f.Message += fmt.Sprintf(": this node uses %q, and the peer %q", s.Cluster, peerCluster)
+	}
+	if id == finding.BadCertificate || id == finding.OtherVersion { // the other errors only repeat the message
+		f = f.quoting(links[0].Detail)
 	}
 	// The cluster uses certificates issued by the operator.
 	if id == finding.OtherKey && !s.CertificateExpiry.IsZero() {
@@ -194,7 +198,7 @@ func noQuorumFinding(s nodestatus.Status) Finding {
 	default:
 		f.Advice = "start the unreachable nodes, and " + firewallAdvice(addresses...) + recoverHint(s)
 	}
-	return f
+	return f.quoting(ConnectionErrors(s, unreachable...))
 }
 
 // asCutOff rewrites the finding f, about the loss of quorum, for a node to which no host responds
@@ -257,12 +261,13 @@ func unreachableFinding(s nodestatus.Status, m nodestatus.MemberStatus) Finding 
 		f.Message = "node " + name + " came back with a new data_dir, but the cluster expects the old one"
 		f.Advice = fmt.Sprintf("if the old data_dir is lost, run `quorate remove %s`; the node then rejoins automatically",
 			m.Name)
+		return f
 	case m.UDPBlocked && !m.Indirect:
 		f.Message += ": " + udpBlockedMessage(s, m)
 		f.Advice = udpBlockedAdvice(s, m)
 	case !m.Voter && (m.Version != "" || m.Starting) && !mayLeave(m):
 		// The node is new or visible through gossip, but does not take part in leases yet.
-		f = newFinding(finding.Joining, f.Severity, "node "+name+" is joining",
+		return newFinding(finding.Joining, f.Severity, "node "+name+" is joining",
 			"wait until `quorate members` shows READY yes").about(m.Name)
 	case m.Indirect:
 		f.Subject = nodestatus.Subject{Node: s.Node, To: m.Name}
@@ -275,9 +280,11 @@ func unreachableFinding(s nodestatus.Status, m nodestatus.MemberStatus) Finding 
 	case m.FailureReason != "":
 		f.Message = "quorate fails to start on node " + name + ": " + m.FailureReason
 		f.Advice = "fix that error on the node; the fence blocks its VIPs in the meantime"
+		return f
 	case fsm.VotePriority(m.VotePriority) == fsm.VoteNone:
 		f.Message += ": it has left, but is still a member"
 		f.Advice = fmt.Sprintf("run `quorate remove %s`, unless the node is going to return", m.Name)
+		return f
 	case link == nodestatus.LinkClosed:
 		f.Message += ": quorate is not running on it"
 		f.Advice = fmt.Sprintf("%s on it (%s shows why it exited); if it is running, %s",
@@ -287,8 +294,9 @@ func unreachableFinding(s nodestatus.Status, m nodestatus.MemberStatus) Finding 
 		f.Advice = fmt.Sprintf("%s on it; %s shows its last activity", service.Restart(), service.Log())
 	case link == nodestatus.LinkNoReply:
 		f.Message += ": its host does not respond"
-		f.Advice = fmt.Sprintf("check that its host is powered on, then its cable and VLAN, and %s; if it is permanently lost: %s",
+		f.Advice = fmt.Sprintf("check that its host is powered on, then its cable, VLAN and routes, and %s; "+
+			"if it is permanently lost: %s",
 			firewallAdvice(m.Address), lostAdvice)
 	}
-	return f
+	return f.quoting(ConnectionErrors(s, m.Name))
 }

@@ -92,7 +92,8 @@ func severeEnough(links []link, shown func(finding.Severity) finding.Severity) [
 	return slicesx.Filter(links, func(l link) bool { return shown(l.cause.Severity) >= shown(l.effect.Severity) })
 }
 
-// attachEffects sets CausedBy and Consequences in the findings. A cause takes over the remedy of its effects.
+// attachEffects sets CausedBy and Consequences in the findings. A cause takes over the remedy and the
+// connection error of its effects.
 func attachEffects(all []Finding, links []link) {
 	for _, l := range links {
 		if len(l.effect.CausedBy) == 0 {
@@ -110,6 +111,7 @@ func attachEffects(all []Finding, links []link) {
 			f.Advice = f.remedy + humanize.Prefixed(". Then ", cmp.Or(f.Advice, catalog[f.ID].advice))
 		}
 	}
+	keepConnectionErrors(links)
 	listConsequences(links)
 }
 

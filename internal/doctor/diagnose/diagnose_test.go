@@ -101,7 +101,7 @@ func TestMostSevereFirst(t *testing.T) {
 			s.Members[0].UnreachableVoters = []string{"n3"}
 			s.Members[1].UnreachableVoters = []string{"n3"}
 			s.Members[2].UnreachableVoters = []string{"n1", "n2"}
-		}, finding.Warning, "is blocked, although UDP passes: connections fail for n1 → n3, n2 → n3, n3 → n1, n3 → n2",
+		}, finding.Warning, "fail, although UDP passes: n1 → n3, n2 → n3, n3 → n1, n3 → n2",
 			"3 of 3 voters reachable, no fault tolerance"},
 		"VIP added manually on another node": {func(s *nodestatus.Status) {
 			s.VIPs[1].ManuallyAddedOn = []string{"n3"}

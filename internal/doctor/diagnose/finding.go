@@ -34,6 +34,8 @@ type Finding struct {
 	scope scope
 	// summary replaces Message below the finding's cause; it may be empty.
 	summary string
+	// connError is the error of a connection that Message quotes; it may be empty.
+	connError string
 	// isForecastInput marks a finding whose fault the forecast evaluates.
 	isForecastInput bool
 	// formerID is the id under which an earlier release of doctor reported the same condition. The

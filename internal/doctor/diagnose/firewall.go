@@ -15,20 +15,24 @@ import (
 )
 
 // A firewall that drops packets looks like a host that is down, and one that rejects them looks
-// like a stopped daemon. The advice for an unreachable node therefore always mentions the firewall.
+// like a stopped daemon. The advice for an unreachable node therefore always mentions the firewall. A
+// missing route looks the same, so no message states that a firewall is the cause.
 
 // firewallAdvice returns the advice to open the ports of the given node addresses.
 func firewallAdvice(addresses ...string) string {
 	return "check that the firewall allows TCP and UDP on " + describePorts(addresses)
 }
 
-// firewallTools says where to look for a rule that blocks a port.
-const firewallTools = "(`nft list ruleset`, security groups)"
+// suspectFirewall returns the advice for traffic that does not arrive. traffic completes "allow".
+func suspectFirewall(traffic string) string {
+	return "if a firewall is the cause, allow " + traffic + " (`nft list ruleset`, security groups); " +
+		"otherwise check the routes and any NAT"
+}
 
 // openPortAdvice returns the advice for a member that the given protocols do not reach.
 func openPortAdvice(protocols string, m nodestatus.MemberStatus) string {
-	return fmt.Sprintf("allow %s on %s in the firewall of %s and in any firewall in front of it %s",
-		protocols, describePorts([]string{m.Address}), m.Name, firewallTools)
+	return suspectFirewall(fmt.Sprintf("%s on %s on %s and in front of it",
+		protocols, describePorts([]string{m.Address}), m.Name))
 }
 
 // udpBlockedMessage describes the evidence that UDP is blocked between this node and the peers.
@@ -50,7 +54,7 @@ func udpBlockedAdvice(s nodestatus.Status, peers ...nodestatus.MemberStatus) str
 		where = "on these hosts"
 	}
 	addresses := slicesx.Map(peers, func(m nodestatus.MemberStatus) string { return m.Address })
-	return "allow " + protocols + " on " + describePorts(addresses) + " in both directions, " + where + " " + firewallTools
+	return suspectFirewall(protocols + " on " + describePorts(addresses) + " in both directions, " + where)
 }
 
 // isAlone reports whether the cluster has several other members, and this node receives from none.

@@ -60,6 +60,7 @@ func unableFinding(s nodestatus.Status, m nodestatus.MemberStatus) Finding {
 		if slices.Contains(m.CutVoters, s.Node) {
 			f.Message, f.Advice = blockedPortTexts(s, m)
 		}
+		f = f.quoting(ConnectionErrors(s, m.Name))
 	case hasDetails:
 		f.Message = "node " + m.Name + " cannot write to its disk: " + details.Message
 		f.Advice = fmt.Sprintf(diskAdvice, m.Name)

@@ -76,16 +76,16 @@ func tcpFindings(s nodestatus.Status) []Finding {
 	}
 	list := humanize.JoinTruncated(slicesx.Map(paths, func(p nodePair) string { return p.from + " → " + p.to }))
 	f := newFinding(finding.TCP, voterLossSeverity(s), "voters cannot connect over TCP: "+list,
-		"allow TCP on the node port between all nodes in both directions, including new connections "+firewallTools)
+		suspectFirewall("TCP on the node port between all nodes in both directions, including new connections"))
 	f.scope.paths = paths
 	isCut := func(p nodePair) bool { return AreCut(findMember(s, p.from), findMember(s, p.to)) }
 	if m := findMember(s, commonNode(paths)); m.Name != "" && !slices.ContainsFunc(paths, isCut) {
 		f.scope.culprit = m.Name
-		f.Message = fmt.Sprintf("TCP with %s is blocked, although UDP passes: connections fail for %s",
+		f.Message = fmt.Sprintf("TCP connections with %s fail, although UDP passes: %s",
 			memberLabel(m, m.Address), list)
 		f.Advice = openPortAdvice("TCP", m)
 	}
-	return []Finding{f}
+	return []Finding{f.quoting(ConnectionErrors(s, peersOn(paths, s.Node)...))}
 }
 
 // tcpBlockedPaths lists the paths between working voters on which no TCP connection can be opened.
@@ -127,9 +127,9 @@ func cutVoterFindings(s nodestatus.Status) []Finding {
 	pairs := slicesx.Map(paths, func(p nodePair) string { return p.from + " and " + p.to })
 	f := newFinding(finding.UDP, voterLossSeverity(s),
 		"UDP does not pass in both directions between "+humanize.JoinTruncated(pairs),
-		"check the network between those nodes, and that their firewalls allow TCP and UDP on the node port")
+		"check the routes between those nodes, and that their firewalls allow TCP and UDP on the node port")
 	f.scope.paths = paths
-	return []Finding{f}
+	return []Finding{f.quoting(ConnectionErrors(s, peersOn(paths, s.Node)...))}
 }
 
 // isMakingContact reports whether m has just started or joined, and has not reached all voters yet.
@@ -143,11 +143,11 @@ func isMakingContact(m nodestatus.MemberStatus) bool {
 // blockedPortTexts returns the message and the advice for a member whose datagrams arrive here, but that
 // exchanges none with a majority.
 func blockedPortTexts(s nodestatus.Status, m nodestatus.MemberStatus) (message, advice string) {
-	protocols, verb := "UDP", "is"
+	protocols, verb := "UDP", "does"
 	if state := linkStateTo(s, m.Address); state == nodestatus.LinkNoReply || state == nodestatus.LinkClosed {
-		protocols, verb = "TCP and UDP", "are"
+		protocols, verb = "TCP and UDP", "do"
 	}
-	message = fmt.Sprintf("inbound %s to %s %s blocked: it can send to the voters, but does not receive from them",
-		protocols, memberLabel(m, m.Address), verb)
-	return message, openPortAdvice(protocols, m) + ", and check that its node address is on the right interface"
+	message = fmt.Sprintf("%s %s not reach %s: it can send to the voters, but does not receive from them",
+		protocols, verb, memberLabel(m, m.Address))
+	return message, openPortAdvice(protocols, m) + ", and that the node address of " + m.Name + " is on the right interface"
 }

@@ -175,6 +175,7 @@ func (e hostEvaluator) checkWitness() {
 	if w.Problem != "" {
 		f := newFinding(finding.Witness, finding.Broken, w.Problem, "").about(e.Name)
 		f.scope.paths = []nodePair{{e.Name, e.witness}}
+		f.connError = w.Problem
 		e.findings = append(e.findings, f)
 	} else if e.LeaseMS > 0 && e.LeaseMS < w.RoundTripMS/2*doctor.MinOneWayTripsPerLease {
 		e.addHostFinding(finding.Warning, finding.Witness,

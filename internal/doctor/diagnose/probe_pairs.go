@@ -86,7 +86,9 @@ func (e *evaluator) checkClusterPort(from, to *doctor.Facts) {
 	e.checkTCP(from, to.Name, path)
 	e.countCheck(finding.UDP)
 	if receivedCount(to, from.Instance, 0, "", doctor.Small) == 0 {
-		e.addPairFinding(from, to, finding.Broken, finding.UDP, "UDP from %s does not reach %s", from.Name, to.Name)
+		f := newFinding(finding.UDP, finding.Broken, "UDP from "+from.Name+" does not reach "+to.Name, "")
+		f.Subject = nodestatus.Subject{Node: from.Name, To: to.Name}
+		e.findings = append(e.findings, f.quoting(path.TCPProblem))
 		return // the remaining checks would fail for the same reason
 	}
 	e.countCheck(finding.MTU)
@@ -105,8 +107,10 @@ func (e *evaluator) checkClusterPort(from, to *doctor.Facts) {
 func (e *evaluator) checkTCP(from *doctor.Facts, to string, path doctor.PathStats) {
 	e.countCheck(finding.TCP)
 	if path.TCPProblem != "" {
-		e.addFinding(finding.Broken, finding.TCP, nodestatus.Subject{Node: from.Name, To: to},
-			"%s cannot connect to %s: %s", from.Name, to, path.TCPProblem)
+		f := newFinding(finding.TCP, finding.Broken, from.Name+" cannot connect to "+to+": "+path.TCPProblem, "")
+		f.Subject = nodestatus.Subject{Node: from.Name, To: to}
+		f.connError = path.TCPProblem
+		e.findings = append(e.findings, f)
 	}
 }
 

@@ -51,7 +51,7 @@ func describePortFault(from, to *doctor.Facts) string {
 	case !measured:
 		return fmt.Sprintf("%s knows no address of %s", from.Name, to.Name)
 	case receivedCount(to, from.Instance, 0, "", doctor.Small) == 0:
-		return fmt.Sprintf("UDP from %s does not reach %s", from.Name, to.Name)
+		return fmt.Sprintf("UDP from %s does not reach %s%s", from.Name, to.Name, humanize.Parenthesize(p.TCPProblem))
 	case p.TCPProblem != "":
 		return fmt.Sprintf("%s cannot connect to %s: %s", from.Name, to.Name, p.TCPProblem)
 	case receivedCount(to, from.Instance, 0, "", doctor.Large) == 0:

@@ -8,6 +8,7 @@ import (
 	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
+	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 // DerivedProblems returns the problems that repeat other fields of the status: one for each host
@@ -45,6 +46,16 @@ func PrimaryProblems(s nodestatus.Status) []nodestatus.Problem {
 		return releasedProblems(s)
 	}
 	return slices.DeleteFunc(slices.Clone(s.ProblemDetails), nodestatus.Problem.RepeatsField)
+}
+
+// ownProblemFinding returns the finding for a problem of the reporting node.
+func ownProblemFinding(s nodestatus.Status, p nodestatus.Problem) Finding {
+	f := problemFinding(s.Node, witnessName(s), p)
+	if p.Code != nodestatus.CodeNotOperational || findMember(s, s.Node).UnableCode != nodestatus.CodeNoMajority {
+		return f
+	}
+	voters := slicesx.Map(s.AllVoters(), func(m nodestatus.MemberStatus) string { return m.Name })
+	return f.quoting(ConnectionErrors(s, voters...))
 }
 
 // problemFinding returns the finding for a problem of the named node. witness is the name of the shared

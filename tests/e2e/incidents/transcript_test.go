@@ -44,6 +44,8 @@ var masks = []struct {
 	{regexp.MustCompile("run `systemctl (?:enable --now|(re)start) quorate-witness`"), "${1}start the witness"},
 	{regexp.MustCompile("`(journalctl -u|systemctl status) quorate`"), "the daemon's log"},
 	{regexp.MustCompile("`(journalctl -u|systemctl status) quorate-witness`"), "the witness's log"},
+	// The error for a silent host depends on which timer expires first.
+	{regexp.MustCompile(`(connecting from n. to \w+): (i/o timeout|connection timed out|no route to host)`), "$1: no reply"},
 	{regexp.MustCompile(`(?m) +$`), ""},
 }
 
