@@ -19,14 +19,19 @@ import (
 
 // compareStandbys compares the standbys with the owners. It runs after the probes, whose measurements it
 // would disturb on a host with many connections.
-func (d Diagnostics) compareStandbys(ctx context.Context, in standby.Input) doctor.ServiceComparison {
+func (d Diagnostics) compareStandbys(ctx context.Context, replies []doctor.Reply, hideClients bool) doctor.ServiceComparison {
 	ctx, cancel := context.WithTimeout(ctx, doctor.ComparisonTime)
 	defer cancel()
+	st, err := d.Status(ctx) // a group may have moved during the probes
+	if err != nil {
+		return doctor.ServiceComparison{Omissions: []doctor.Omission{{Reason: "no standby was compared: " + err.Error()}}}
+	}
+	in := standby.Input{Document: d.Document(), Status: st, Replies: replies, HideClients: hideClients}
 	return standby.Compare(in, func(queries map[string]doctor.ServiceQuery) map[string]doctor.ServiceAnswer {
 		var mu sync.Mutex
 		answers := map[string]doctor.ServiceAnswer{}
 		forEachParallel(slices.Collect(maps.Keys(queries)), func(instance string) {
-			answer, err := d.queryService(ctx, instance, queries[instance], in.Status.Instance)
+			answer, err := d.queryService(ctx, instance, queries[instance], st.Instance)
 			if err != nil {
 				answer = doctor.ServiceAnswer{Problem: err.Error()}
 			}
@@ -78,13 +83,13 @@ func (d Diagnostics) answerServiceQuery(ctx context.Context, q doctor.ServiceQue
 }
 
 // sendSYNs sends the SYNs concurrently. Another node chooses their destinations, so this node sends only to
-// members, and to the subnets of the VIPs.
+// members, and to its own subnets.
 func (d Diagnostics) sendSYNs(ctx context.Context, syns []doctor.SYN, vips []netip.Addr) ([]doctor.SYNResult, error) {
 	st, err := d.Status(ctx)
 	if err != nil {
 		return nil, err
 	}
-	subnets, err := collect.OwnAddressesNear(d.Kernel, vips)
+	subnets, err := collect.OwnSubnets(d.Kernel, vips)
 	if err != nil {
 		return nil, err
 	}
@@ -92,7 +97,7 @@ func (d Diagnostics) sendSYNs(ctx context.Context, syns []doctor.SYN, vips []net
 	var wg sync.WaitGroup
 	for i, syn := range syns {
 		if !mayTest(syn.To.Addr(), st.Members, subnets) {
-			results[i].Error = fmt.Sprintf("%s is neither a member nor in the subnet of a VIP", syn.To.Addr())
+			results[i].Error = fmt.Sprintf("%s is neither a member nor in a subnet of %s", syn.To.Addr(), st.Node)
 			continue
 		}
 		wg.Go(func() { results[i] = collect.SendSYN(ctx, d.Kernel, syn) })

@@ -75,8 +75,8 @@ type Service struct {
 	Used []netip.AddrPort `json:"used,omitempty"`
 	// Clients is a sample of the clients of those ports that the node reaches through a gateway.
 	Clients []Client `json:"clients,omitempty"`
-	// Addresses has the host's own addresses in the subnets of VIPs.
-	Addresses []netip.Prefix `json:"addresses,omitempty"`
+	// Addresses has the host's own global addresses, by interface index.
+	Addresses map[int][]netip.Prefix `json:"addresses,omitempty"`
 	// DefaultRoutes has the wildcard address of each family for which the host has a default route.
 	DefaultRoutes []netip.Addr `json:"default_routes,omitempty"`
 	// SourceRouted has the VIPs that a routing rule selects by source address. The kernel looks up
@@ -125,8 +125,8 @@ type SYNOutcome string
 
 const (
 	SYNAccepted   SYNOutcome = "accepted"   // a SYN-ACK
-	SYNRefused    SYNOutcome = "refused"    // a reset, or ICMP "port unreachable"
-	SYNRejected   SYNOutcome = "rejected"   // another ICMP error
+	SYNRefused    SYNOutcome = "refused"    // a reset
+	SYNRejected   SYNOutcome = "rejected"   // an ICMP error
 	SYNUnanswered SYNOutcome = "unanswered" // no reply
 )
 

@@ -46,7 +46,7 @@ func DescribeService(k *kernel.Kernel, vips []netip.Addr) (*doctor.Service, erro
 		Listeners:    slices.SortedFunc(maps.Keys(listeners), netip.AddrPort.Compare),
 		Used:         slices.SortedFunc(maps.Keys(sample.perPort), netip.AddrPort.Compare),
 		Clients:      sample.clients,
-		Addresses:    h.ownAddressesNear(vips),
+		Addresses:    h.ownAddresses(vips),
 		SourceRouted: sourceRouted,
 	}
 	for _, client := range []netip.Addr{remoteClient4, remoteClient6} {
@@ -76,23 +76,26 @@ func (h *hostView) listeners(vips []netip.Addr, deadline time.Time) (doctor.List
 	return found, nil
 }
 
-// OwnAddressesNear returns the host's addresses that are in the subnet of one of the vips, but are not
-// VIPs themselves. They are in the kernel's order, in which a primary address precedes its secondaries.
-func OwnAddressesNear(k *kernel.Kernel, vips []netip.Addr) ([]netip.Prefix, error) {
+// OwnSubnets returns the host's global addresses other than the vips, with their prefix lengths.
+func OwnSubnets(k *kernel.Kernel, vips []netip.Addr) ([]netip.Prefix, error) {
 	h, err := readHostView(k)
 	if err != nil {
 		return nil, err
 	}
-	return h.ownAddressesNear(vips), nil
+	return slices.Concat(slices.Collect(maps.Values(h.ownAddresses(vips)))...), nil
 }
 
-func (h *hostView) ownAddressesNear(vips []netip.Addr) (own []netip.Prefix) {
+// ownAddresses returns the value of doctor.Service.Addresses. The addresses of an interface are in the
+// kernel's order, in which a primary address precedes its secondaries.
+func (h *hostView) ownAddresses(vips []netip.Addr) map[int][]netip.Prefix {
 	isVIP := slicesx.Set(vips)
+	own := map[int][]netip.Prefix{}
+	total := 0
 	for _, index := range slices.Sorted(maps.Keys(h.prefixes)) {
 		for _, p := range h.prefixes[index] {
-			isOwn := p.Addr().IsGlobalUnicast() && !isVIP[p.Addr()]
-			if isOwn && len(own) < doctor.MaxEndpoints && slices.ContainsFunc(vips, p.Contains) {
-				own = append(own, p)
+			if p.Addr().IsGlobalUnicast() && !isVIP[p.Addr()] && total < doctor.MaxEndpoints {
+				own[index] = append(own[index], p)
+				total++
 			}
 		}
 	}

@@ -107,7 +107,9 @@ func TestDescribeService(t *testing.T) {
 			{Address: ip("198.51.100.4"), Of: used[0], Gateway: ip("192.0.2.2")},
 			{Address: ip("198.51.100.5"), Of: used[2], Gateway: ip("192.0.2.2")},
 		},
-		Addresses:     []netip.Prefix{netip.MustParsePrefix("192.0.2.1/24")},
+		Addresses: map[int][]netip.Prefix{
+			must.Get(owner.kernel.Link("eth0"))(t).Index: {netip.MustParsePrefix("192.0.2.1/24"), netip.MustParsePrefix("2001:db8::1/64")},
+		},
 		DefaultRoutes: []netip.Addr{netip.IPv4Unspecified()},
 		SourceRouted:  []netip.Addr{ip("192.0.2.201")},
 	}
@@ -149,8 +151,10 @@ func TestSendSYN(t *testing.T) {
 	owner, standby := newServiceHosts(t)
 	service := standby.listen("tcp", ":80")
 	standby.NFT(t, `table inet t { chain c { type filter hook input priority 0
-		tcp dport 82 drop; tcp dport 83 reject with icmpx admin-prohibited; }; }`)
-	want := map[uint16]doctor.SYNOutcome{80: doctor.SYNAccepted, 81: doctor.SYNRefused, 82: doctor.SYNUnanswered, 83: doctor.SYNRejected}
+		tcp dport 82 drop; tcp dport 83 reject with icmpx admin-prohibited; tcp dport 84 reject; }; }`)
+	want := map[uint16]doctor.SYNOutcome{
+		80: doctor.SYNAccepted, 81: doctor.SYNRefused, 82: doctor.SYNUnanswered, 83: doctor.SYNRejected, 84: doctor.SYNRejected,
+	}
 	for from, to := range map[string]string{"192.0.2.1": "192.0.2.2", "2001:db8::1": "2001:db8::2"} {
 		for port, outcome := range want {
 			syn := doctor.SYN{From: ip(from), To: netip.AddrPortFrom(ip(to), port)}

@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"sync"
 	"time"
+	"unsafe"
 
 	"github.com/mdlayher/socket"
 	"golang.org/x/net/bpf"
@@ -63,9 +64,10 @@ func SendSYN(ctx context.Context, k *kernel.Kernel, syn doctor.SYN) doctor.SYNRe
 	switch {
 	case drops > 0 || err == nil:
 		return doctor.SYNResult{Outcome: doctor.SYNAccepted}
-	case errno == unix.ECONNREFUSED:
+	case errno == unix.ECONNREFUSED && hasReceivedSegment(conn):
 		return doctor.SYNResult{Outcome: doctor.SYNRefused, Error: errno.Error()}
-	case errno == unix.EHOSTUNREACH, errno == unix.EACCES: // the errors for "administratively prohibited"
+	// The errors for the ICMP messages "port unreachable" and "administratively prohibited".
+	case errno == unix.ECONNREFUSED, errno == unix.EHOSTUNREACH, errno == unix.EACCES:
 		return doctor.SYNResult{Outcome: doctor.SYNRejected, Error: errno.Error()}
 	case errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil:
 		return doctor.SYNResult{Outcome: doctor.SYNUnanswered}
@@ -103,4 +105,12 @@ func countDrops(conn *socket.Conn) (uint32, error) {
 	var info [4 * unix.SK_MEMINFO_VARS]byte
 	_, err := conn.GetsockoptBytes(unix.SOL_SOCKET, unix.SO_MEMINFO, info[:])
 	return binary.NativeEndian.Uint32(info[4*unix.SK_MEMINFO_DROPS:]), err
+}
+
+// hasReceivedSegment reports whether a TCP segment has arrived, or whether that is unknown. The reset from a
+// closed port and a firewall's ICMP "port unreachable" both cause ECONNREFUSED, but only the reset is a segment.
+func hasReceivedSegment(conn *socket.Conn) bool {
+	var info [unix.SizeofTCPInfo]byte
+	_, err := conn.GetsockoptBytes(unix.IPPROTO_TCP, unix.TCP_INFO, info[:])
+	return err != nil || binary.NativeEndian.Uint32(info[unsafe.Offsetof(unix.TCPInfo{}.Segs_in):]) > 0
 }

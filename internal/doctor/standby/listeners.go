@@ -8,19 +8,34 @@ import (
 
 	"github.com/quorate/quorate/internal/doctor"
 	"github.com/quorate/quorate/internal/util/humanize"
-	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 // compareListeners reports the service ports for which the standby has no listener.
 func (c *comparison) compareListeners(p *pair) {
-	missing := slicesx.Filter(p.endpoints, func(e endpoint) bool {
-		return !p.standby.listeners.Accepts(e.AddrPort) && !c.bindsEachAddress(p, e)
-	})
-	if len(missing) == 0 {
-		return
+	var missing, mayAppear []endpoint
+	for _, e := range p.endpoints {
+		switch {
+		case p.standby.listeners.Accepts(e.AddrPort):
+		case c.mayBindEachAddress(p, e):
+			mayAppear = append(mayAppear, e)
+		default:
+			missing = append(missing, e)
+		}
 	}
+	if len(missing) > 0 {
+		c.report(p, p.preparableGap(p.describeMissing(missing)), missing...)
+	}
+	if len(mayAppear) > 0 {
+		message, advice := p.describeMissing(mayAppear)
+		advice = "unless the service binds each address as it appears, as name servers do, " + advice
+		c.report(p, doctor.ServiceGap{Message: message, Advice: advice, MayBeHarmless: true}, mayAppear...)
+	}
+}
+
+// describeMissing returns the message and the advice for endpoints without a listener on the standby.
+func (p *pair) describeMissing(missing []endpoint) (message, advice string) {
 	first := missing[0]
-	message := fmt.Sprintf("%s serves %s, but %s has no listener that would accept those connections",
+	message = fmt.Sprintf("%s serves %s, but %s has no listener that would accept those connections",
 		p.owner.name, humanize.JoinTruncated(humanize.Strings(missing)), p.standby.name)
 	if others := p.standby.boundTo[first.Port()]; len(others) > 0 {
 		message += fmt.Sprintf("; on port %d, %s listens only on %s",
@@ -30,15 +45,15 @@ func (c *comparison) compareListeners(p *pair) {
 	if first.Addr().Is6() {
 		sysctl = "net.ipv6.ip_nonlocal_bind"
 	}
-	advice := fmt.Sprintf("run the service on %s, and let it listen on %s, or on the VIP with %s=1",
+	advice = fmt.Sprintf("run the service on %s, and let it listen on %s, or on the VIP with %s=1",
 		p.standby.name, netip.AddrPortFrom(doctor.Wildcard(first.Addr()), first.Port()), sysctl)
-	c.report(p, p.preparableGap(message, advice), missing...)
+	return message, advice
 }
 
-// bindsEachAddress reports whether the service seems to bind each address of its host as the address
-// appears, as name servers do. Such a service listens on the VIP and on an own address of the owner,
-// and on an own address of the standby.
-func (c *comparison) bindsEachAddress(p *pair, e endpoint) bool {
+// mayBindEachAddress reports whether the service may bind each address of its host as the address appears.
+// Such a service listens on the VIP and on an own address of the owner, and on an own address of the
+// standby. So does a service with a fixed list of addresses, which would not serve the VIP there.
+func (c *comparison) mayBindEachAddress(p *pair, e endpoint) bool {
 	isOwn := func(a netip.Addr) bool { return a.IsGlobalUnicast() && !c.isVIP[a] }
 	return p.owner.listeners[e.AddrPort] &&
 		slices.ContainsFunc(p.owner.boundTo[e.Port()], isOwn) && slices.ContainsFunc(p.standby.boundTo[e.Port()], isOwn)

@@ -26,6 +26,7 @@ type pairKey struct {
 type vip struct {
 	addr     netip.Addr
 	group    string
+	usesBGP  bool
 	takeover *takeover
 }
 
@@ -98,7 +99,7 @@ func findPairs(in Input) (pairs []*pair) {
 func vipsOf(g *fsm.Group, t *takeover) (vips []*vip) {
 	for _, addr := range g.Addrs() {
 		if !fsm.IsIPv6LinkLocal(addr) {
-			vips = append(vips, &vip{addr: addr, group: g.Name, takeover: t})
+			vips = append(vips, &vip{addr: addr, group: g.Name, usesBGP: g.UsesBGP(), takeover: t})
 		}
 	}
 	return vips

@@ -16,6 +16,7 @@ import (
 type portTest struct {
 	testKey
 	pair      *pair
+	turn      int // the position among the tests of the pair
 	endpoints []endpoint
 	results   [2]doctor.SYNResult // by direction
 }
@@ -53,49 +54,58 @@ func (t *portTest) isBlocked(d direction) bool {
 	return false
 }
 
-// testAddrs returns the addresses between which the ports of a VIP are tested. Firewall rules often
-// depend on the interface and the address family, so it prefers addresses in the subnet of the VIP.
-func (p *pair) testAddrs(vip netip.Addr) (owner, standby netip.Addr) {
-	owner, standby = p.owner.addrNear(vip), p.standby.addrNear(vip)
-	if owner.IsValid() && standby.IsValid() {
-		return owner, standby
-	}
-	return p.owner.nodeAddress, p.standby.nodeAddress
+// isOneWay reports whether the port is blocked on the standby, but not on the owner. Two resets prove
+// nothing, because both firewalls may have sent them.
+func (t *portTest) isOneWay() bool {
+	return t.isBlocked(forward) && !t.isBlocked(reverse) && t.results[forward].Outcome != t.results[reverse].Outcome
 }
 
-// addrNear returns an own address of h in the subnet of vip, or the zero value.
-func (h *host) addrNear(vip netip.Addr) (near netip.Addr) {
-	for _, own := range h.Addresses {
-		if own.Contains(vip) && (!near.IsValid() || own.Addr() == h.nodeAddress) {
-			near = own.Addr()
+// testAddr returns the own address of h that stands in for a VIP, or the zero value if there is none.
+// Firewall rules often depend on the interface and on the address family, so both must be those of the VIP.
+func (h *host) testAddr(v *vip) netip.Addr {
+	candidates := slicesx.Filter(h.ownAddresses, func(own netip.Prefix) bool { return own.Contains(v.addr) })
+	switch {
+	case len(candidates) > 0:
+	case v.usesBGP: // the clients arrive through whichever interface the routers choose
+		candidates = []netip.Prefix{netip.PrefixFrom(h.nodeAddress, h.nodeAddress.BitLen())}
+	default:
+		candidates = h.Addresses[h.interfaceOf[v.addr.String()]]
+	}
+	var addr netip.Addr
+	for _, own := range candidates {
+		if own.Addr().Is4() == v.addr.Is4() && (!addr.IsValid() || own.Addr() == h.nodeAddress) {
+			addr = own.Addr()
 		}
 	}
-	return near
+	return addr
 }
 
 // planPortTests returns up to doctor.MaxPortTests tests. If there are more service ports, it takes turns
 // between the pairs, so that a standby whose firewall blocks every port is found.
 func (c *comparison) planPortTests(pairs []*pair) (tests []*portTest) {
 	byKey := map[testKey]*portTest{}
-	turn := map[*portTest]int{}
 	for _, p := range pairs {
 		before := len(tests)
 		for _, e := range p.endpoints {
-			key := testKey{port: e.Port()}
-			key.ownerAddr, key.standbyAddr = p.testAddrs(e.Addr())
+			key := testKey{p.owner.testAddr(e.vip), p.standby.testAddr(e.vip), e.Port()}
+			if !key.ownerAddr.IsValid() || !key.standbyAddr.IsValid() {
+				c.omit(p.standby, fmt.Sprintf("its firewall was not tested for %s, because the test needs an own address of "+
+					"that family on the VIP's interface of both %s and %s", e, p.owner.name, p.standby.name), e.Port())
+				continue
+			}
 			if byKey[key] == nil {
-				byKey[key] = &portTest{testKey: key, pair: p}
-				turn[byKey[key]] = len(tests) - before
+				byKey[key] = &portTest{testKey: key, pair: p, turn: len(tests) - before}
 				tests = append(tests, byKey[key])
 			}
 			byKey[key].endpoints = append(byKey[key].endpoints, e)
 		}
 	}
-	slices.SortStableFunc(tests, func(a, b *portTest) int { return cmp.Compare(turn[a], turn[b]) })
+	slices.SortStableFunc(tests, func(a, b *portTest) int { return cmp.Compare(a.turn, b.turn) })
 	n := min(len(tests), doctor.MaxPortTests)
-	tooMany := fmt.Sprintf("not all of its ports were tested, because one run sends SYNs to at most %d", doctor.MaxPortTests)
-	for _, t := range tests[n:] {
-		c.omit(t.pair.standby, tooMany, t.port)
+	for _, skipped := range slicesx.GroupBy(tests[n:], func(t *portTest) *host { return t.pair.standby }) {
+		ports := portsOf(endpointsOf(skipped))
+		c.omit(skipped[0].pair.standby, fmt.Sprintf("its firewall was not tested for %s, because a run makes at most %d tests",
+			doctor.DescribePorts(ports), doctor.MaxPortTests), ports...)
 	}
 	return tests[:n]
 }
@@ -122,7 +132,7 @@ func (c *comparison) recordSYNs(tests []*portTest, d direction, answers map[stri
 		next[from]++
 		if t.results[d].Outcome == "" {
 			cause := humanize.Prefixed(": ", cmp.Or(answer.Problem, t.results[d].Error))
-			c.omit(t.pair.standby, fmt.Sprintf("%s could not send a SYN to %s%s", from.name, syn.To, cause), t.port)
+			c.omit(t.pair.standby, fmt.Sprintf("the test from %s to %s has no result%s", from.name, syn.To, cause), t.port)
 			continue
 		}
 		done = append(done, t)
@@ -138,7 +148,7 @@ func (c *comparison) comparePorts(tests []*portTest, answers map[string]doctor.S
 	queries := map[string]doctor.ServiceQuery{}
 	addSYNs(queries, blocked, reverse)
 	blocked = c.recordSYNs(blocked, reverse, c.askSome(queries))
-	oneWay := slicesx.Filter(blocked, func(t *portTest) bool { return !t.isBlocked(reverse) })
+	oneWay := slicesx.Filter(blocked, (*portTest).isOneWay)
 
 	type observation struct {
 		ownerAddr, standbyAddr netip.Addr
@@ -153,18 +163,15 @@ func (c *comparison) comparePorts(tests []*portTest, answers map[string]doctor.S
 // reportBlocked reports ports that a standby blocks in the same way. Hooks rarely open a firewall, so
 // they are no excuse.
 func (c *comparison) reportBlocked(tests []*portTest) {
-	var endpoints []endpoint
-	for _, t := range tests {
-		endpoints = append(endpoints, t.endpoints...)
-	}
+	endpoints := endpointsOf(tests)
 	first, ports := tests[0], doctor.DescribePorts(portsOf(endpoints))
 	owner, standby, result := first.pair.owner.name, first.pair.standby.name, first.results[forward]
 	observed := "get no reply"
-	if result.Outcome != doctor.SYNUnanswered {
-		observed = fmt.Sprintf("fail with %q", result.Error)
-	}
-	if result.Outcome == doctor.SYNRefused {
-		observed += " although " + standby + " listens there"
+	switch result.Outcome {
+	case doctor.SYNRejected:
+		observed = "are rejected with an ICMP error (" + result.Error + ")"
+	case doctor.SYNRefused:
+		observed = "are reset although " + standby + " listens there"
 	}
 	c.report(first.pair, doctor.ServiceGap{
 		Message: fmt.Sprintf("connections from %s to %s of %s (%s) %s, but those in the other direction are not blocked",
@@ -173,6 +180,13 @@ func (c *comparison) reportBlocked(tests []*portTest) {
 			owner, standby, ports),
 		NoReply: result.Outcome == doctor.SYNUnanswered,
 	}, endpoints...)
+}
+
+func endpointsOf(tests []*portTest) (endpoints []endpoint) {
+	for _, t := range tests {
+		endpoints = append(endpoints, t.endpoints...)
+	}
+	return endpoints
 }
 
 // portsOf returns the distinct ports of the endpoints in ascending order.

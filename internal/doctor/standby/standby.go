@@ -164,12 +164,23 @@ type host struct {
 	boundTo      map[uint16][]netip.Addr // the addresses of the listeners, by port
 	servicePorts map[netip.Addr][]uint16 // the ports that are bound or used on each address
 	sourceRouted map[netip.Addr]bool
+	ownAddresses []netip.Prefix // those of all interfaces
+	interfaceOf  map[string]int // the interface index of each VIP
 }
 
 func (h *host) setService(s *doctor.Service) {
 	h.Service = s
 	h.listeners = slicesx.Set(s.Listeners)
 	h.sourceRouted = slicesx.Set(s.SourceRouted)
+	for _, index := range slices.Sorted(maps.Keys(s.Addresses)) {
+		h.ownAddresses = append(h.ownAddresses, s.Addresses[index]...)
+	}
+	h.interfaceOf = map[string]int{}
+	for _, i := range h.facts.Interfaces {
+		for _, vip := range i.VIPs {
+			h.interfaceOf[vip] = i.Index
+		}
+	}
 	h.boundTo = map[uint16][]netip.Addr{}
 	for _, l := range s.Listeners {
 		h.boundTo[l.Port()] = append(h.boundTo[l.Port()], l.Addr())

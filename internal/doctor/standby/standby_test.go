@@ -53,7 +53,11 @@ func newFakeCluster(t *testing.T, size int) *fakeCluster {
 		n := &fakeNode{hasRoute: true}
 		n.facts = &doctor.Facts{AnswersServiceQueries: true, Standby: &doctor.Standby{Groups: []doctor.Readiness{doctor.Ready}}}
 		n.Listeners = addrPorts("0.0.0.0:80")
-		n.Addresses = []netip.Prefix{prefix(fmt.Sprintf("10.0.0.%d/24", i))}
+		n.Addresses = map[int][]netip.Prefix{
+			1: {prefix(fmt.Sprintf("10.9.0.%d/24", i))},
+			2: {prefix(fmt.Sprintf("10.0.0.%d/24", i))},
+		}
+		n.facts.Interfaces = []doctor.Interface{{Index: 2, VIPs: []string{"10.0.0.200", "fd00::200", "192.0.2.50"}}}
 		n.DefaultRoutes = []netip.Addr{netip.IPv4Unspecified()}
 		c.nodes[name] = n
 		c.Replies = append(c.Replies, doctor.Reply{Name: name, Instance: name, Facts: n.facts})
@@ -190,7 +194,8 @@ func TestCompare(t *testing.T) {
 		{"idle service binds the VIP", []change{idle, listen("n1", "10.0.0.200:80"), stopped}, "warning: " + noListener},
 		{"idle service binds all addresses", []change{idle, stopped},
 			"note: n1 listens on all addresses on TCP port 80, but n2 does not; no client of a VIP was seen there"},
-		{"service binds each address", []change{listen("n1", "10.0.0.1:80", "10.0.0.200:80"), listen("n2", "10.0.0.2:80")}, ""},
+		{"service binds each address", []change{listen("n1", "10.0.0.1:80", "10.0.0.200:80"), listen("n2", "10.0.0.2:80")},
+			"note: " + noListener + "; on port 80, n2 listens only on 10.0.0.2"},
 		{"loopback is no own address", []change{listen("n1", "127.0.0.1:80", "10.0.0.200:80"), listen("n2", "127.0.0.1:80")},
 			"warning: " + noListener + "; on port 80, n2 listens only on 127.0.0.1"},
 
@@ -206,13 +211,16 @@ func TestCompare(t *testing.T) {
 		{"ordinary check", []change{stopped, addCheck(fsm.Check{})}, "warning: " + noListener},
 
 		{"firewall drops", []change{firewall("n2", drops)}, blocked("get no reply")},
-		{"firewall rejects", []change{firewall("n2", rejects)}, blocked(`fail with "no route to host"`)},
-		{"firewall refuses", []change{firewall("n2", refuses)}, blocked(`fail with "connection refused" although n2 listens there`)},
+		{"firewall rejects", []change{firewall("n2", rejects)}, blocked("are rejected with an ICMP error (no route to host)")},
+		{"firewall refuses", []change{firewall("n2", refuses)}, blocked("are reset although n2 listens there")},
+		{"firewall rejects a service on the VIP", []change{firewall("n2", rejects), listen("n2", "10.0.0.200:80")},
+			blocked("are rejected with an ICMP error (no route to host)")},
+		{"both firewalls reset", []change{firewall("n1", refuses), firewall("n2", refuses), listen("n1", "10.0.0.200:80")}, ""},
 		{"hook is no excuse for a firewall", []change{firewall("n2", drops), addHook}, blocked("get no reply")},
 		{"firewall and service on the VIP", []change{firewall("n2", drops), listen("n1", "10.0.0.200:80")}, blocked("get no reply")},
 		{"both admit only clients", []change{firewall("n1", refuses), firewall("n2", drops)}, ""},
 		{"SYN cannot be sent", []change{firewall("n2", drops), firewall("n1", doctor.SYNResult{Error: "network is unreachable"})},
-			"omitted n2: n2 could not send a SYN to 10.0.0.1:80: network is unreachable"},
+			"omitted n2: the test from n2 to 10.0.0.1:80 has no result: network is unreachable"},
 
 		{"route is lost", []change{loseRoute}, "warning: " + noRoute},
 		{"route in the support bundle", []change{loseRoute, func(c *fakeCluster) { c.HideClients = true }},
@@ -252,20 +260,35 @@ func TestCompare(t *testing.T) {
 	}
 }
 
-// A healthy owner must not receive any SYN, and the standby gets one on the LAN of the clients.
+// A healthy owner must not receive any SYN, and the standby gets one where the clients would arrive.
 func TestDestinationOfSYNs(t *testing.T) {
-	for want, onLAN := range map[string]bool{"[{10.0.0.1 10.0.0.2:80}]": true, "[{10.9.0.1 10.9.0.2:80}]": false} {
+	for _, tt := range []struct {
+		name, vip string
+		by        fsm.AnnounceBy
+		want      string // the SYNs that the standby receives
+	}{
+		{name: "VIP in the subnet", vip: "10.0.0.200/24", want: "[{10.0.0.1 10.0.0.2:80}]"},
+		{name: "VIP outside the subnet", vip: "192.0.2.50/32", want: "[{10.0.0.1 10.0.0.2:80}]"},
+		{name: "BGP", vip: "192.0.2.50/32", by: fsm.AnnounceByBGP, want: "[{10.9.0.1 10.9.0.2:80}]"},
+		{name: "no own address of the family", vip: "fd00::200/64", want: "[]"},
+	} {
 		c := newFakeCluster(t, 2)
-		if !onLAN {
-			c.n2.Addresses = nil
-		}
+		c.web.Addresses = []netip.Prefix{prefix(tt.vip)}
+		c.web.Announce.By = tt.by
+		c.n1.Listeners = []netip.AddrPort{netip.AddrPortFrom(prefix(tt.vip).Addr(), 80)}
+		c.n2.Listeners = c.n1.Listeners
 		result := Compare(c.Input, c.ask)
-		if got := fmt.Sprint(c.n2.received); got != want || len(c.n1.received) > 0 {
-			t.Errorf("the standby has received %s, and the owner %v; want %s and none", got, c.n1.received, want)
+		if got := fmt.Sprint(c.n2.received); got != tt.want || len(c.n1.received) > 0 {
+			t.Errorf("%s: the standby has received %s, and the owner %v; want %s and none", tt.name, got, c.n1.received, tt.want)
 		}
-		wantResult := doctor.ServiceComparison{Standbys: []string{"n2"}, Ports: []uint16{80}}
-		if diff := cmp.Diff(wantResult, result, cmpopts.EquateEmpty()); diff != "" {
-			t.Errorf("Compare() of a healthy pair differs (-want +got):\n%s", diff)
+		want := doctor.ServiceComparison{Standbys: []string{"n2"}, Ports: []uint16{80}}
+		if len(c.n2.received) == 0 {
+			want.DoubtfulPorts = want.Ports
+			want.Omissions = []doctor.Omission{{Node: "n2", Reason: "its firewall was not tested for [fd00::200]:80, because " +
+				"the test needs an own address of that family on the VIP's interface of both n1 and n2"}}
+		}
+		if diff := cmp.Diff(want, result, cmpopts.EquateEmpty()); diff != "" {
+			t.Errorf("%s: Compare() of a healthy pair differs (-want +got):\n%s", tt.name, diff)
 		}
 	}
 }
