@@ -161,6 +161,8 @@ func describeFailure(e *fsm.Event, from string) string {
 		return from + " had released the group: " + cmp.Or(nodestatus.DescribeReason(e.Released), e.Released)
 	case e.Cause.Kind != 0:
 		return e.Cause.Describe(from)
+	case e.Why == election.UnfitNoAdvertSource.String():
+		return from + " lacked an address of its own"
 	case e.Why != "":
 		return e.Why + " failed on " + from
 	}

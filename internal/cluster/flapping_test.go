@@ -163,8 +163,9 @@ func TestFlappingByReason(t *testing.T) {
 // The cause is that of the last failover, also if a planned move has followed.
 func TestFlappingPrefersTheOwnersReport(t *testing.T) {
 	for want, report := range map[string]func(e *fsm.Event){
-		"check haproxy failed on n2": func(e *fsm.Event) { e.Why = "check haproxy" },
-		"n2 had 40% packet loss":     func(e *fsm.Event) { e.Cause = fsm.LapseCause{Kind: fsm.CausePacketLoss, LossPercent: 40} },
+		"check haproxy failed on n2":      func(e *fsm.Event) { e.Why = "check haproxy" },
+		"n2 lacked an address of its own": func(e *fsm.Event) { e.Why = "no-source-address" },
+		"n2 had 40% packet loss":          func(e *fsm.Event) { e.Cause = fsm.LapseCause{Kind: fsm.CausePacketLoss, LossPercent: 40} },
 		"n2 had released the group: " + nodestatus.DescribeReason("no-carrier"): func(e *fsm.Event) {
 			e.Released = "no-carrier"
 		},

@@ -1,6 +1,7 @@
 package groups_test
 
 import (
+	"fmt"
 	"net/netip"
 	"slices"
 	"strings"
@@ -163,6 +164,22 @@ func TestStandbyWithoutAddressIsLastResort(t *testing.T) {
 	p.MustHold(true, false)
 }
 
+// A standby without its address still serves the clients on the LAN, and an owner whose service is dead
+// serves none. With VRRP, the standby could not send adverts, so the owner keeps the group.
+func TestDeadServiceMovesToStandbyWithoutAddress(t *testing.T) {
+	for vrid, want := range map[uint8][]string{0: {"n1 check-failed"}, 51: nil} {
+		p := newAddressPair(t, 1, func(g *fsm.Group) {
+			if vrid != 0 {
+				g.VRRP = coretest.Document().Groups[0].VRRP
+			}
+		})
+		p.LostAddress = []string{"eth0"}
+		p.wantMoves("while the owner is healthy", handOffTime)
+		p.peerReason = election.UnfitCheckFailed
+		p.wantMoves(fmt.Sprintf("with VRID %d, after the owner's check has failed", vrid), 2*handOffTime, want...)
+	}
+}
+
 func TestAddressLossConcernsOnlyIPv4VIPsOnTheLAN(t *testing.T) {
 	for name, tt := range map[string]struct {
 		lost string
@@ -216,7 +233,10 @@ func TestAddressLossHidesNoHealthCheck(t *testing.T) {
 	}
 	wantReport("before the first result", election.UnfitCheckFailed)
 	s.SetCheckResult("primary", false)
-	wantReport("as a replica", election.UnfitCheckFailed)
+	wantReport("as a replica", election.UnfitNoAdvertSource)
+	if !s.Core.Controller.Inputs().View().Nodes[s.Self.ID].OtherRole["web"] {
+		t.Error("placement does not know that a replica without its address is in another role")
+	}
 	s.SetCheckResult("primary", true)
 	wantReport("as the primary", election.UnfitNoAdvertSource)
 }
