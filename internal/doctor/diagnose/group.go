@@ -269,7 +269,8 @@ func ownerFailingFinding(s nodestatus.Status, v *nodestatus.VIPStatus) Finding {
 		reasons = strings.Join(v.FailingReasons, "; ")
 	}
 	message := fmt.Sprintf("failing on %s, which holds the VIP, so clients may not be served: %s", v.Owner, reasons)
-	advice := fmt.Sprintf("repair the service on %s; %s shows why no other node takes over", v.Owner, explainCommand(v))
+	advice := fmt.Sprintf("repair the service on %s, or the check itself; %s shows why no other node takes over",
+		v.Owner, explainCommand(v))
 	advice += humanize.Prefixed("; ", retryAdvice(v))
 	f := newFinding(finding.Check, finding.Warning, message, advice)
 	f.inferred = v.Owner != s.Node

@@ -149,5 +149,5 @@ func blockedPortTexts(s nodestatus.Status, m nodestatus.MemberStatus) (message, 
 	}
 	message = fmt.Sprintf("%s %s not reach %s: it can send to the voters, but does not receive from them",
 		protocols, verb, memberLabel(m, m.Address))
-	return message, openPortAdvice(protocols, m) + ", and that the node address of " + m.Name + " is on the right interface"
+	return message, openPortAdvice(protocols, m) + ". Also check that the node address of " + m.Name + " is on the right interface"
 }
