@@ -159,7 +159,7 @@ func TestVoterWithoutTCP(t *testing.T) {
 		"table inet firewall { chain in { type filter hook input priority 0; meta l4proto tcp drop; }; }")
 	waitUntil(t, "the status warns that "+cut.Name+" cannot connect over TCP", eventually.Slack, func() bool {
 		s := summary()
-		return s.Verdict == finding.Warning && strings.Contains(s.Message, "TCP with "+cut.Name) &&
+		return s.Verdict == finding.Warning && strings.Contains(s.Message, "TCP connections with "+cut.Name) &&
 			strings.Contains(s.Basis, "no fault tolerance")
 	})
 	loadNFTables(t, cut.Host, "delete table inet firewall")
