@@ -37,7 +37,13 @@ func TestRestartWarningIsTrue(t *testing.T) {
 					t.Skipf("this node has not written the file: %v", err)
 				}
 				must.Do(t, damage(path))
-				compareWarningWithRestart(t, n)
+				stop := func() { _ = n.Process().Stop(eventually.Slack) } // the damage can also make the shutdown fail
+				if entry.Name() == "witnessed" {
+					// The handover in a clean stop adds a log entry. If the witness reports that entry in time,
+					// the daemon writes this file again, and so repairs it by chance.
+					stop = func() { must.Do(t, n.Process().Kill()) }
+				}
+				compareWarningWithRestart(t, n, stop)
 				if entry.Name() == "raft.db" && kind == "emptied" {
 					// bbolt has mapped the file into memory, so checkNoPanic must not see the log.
 					must.Do(t, os.Truncate(n.Process().Log, 0))
@@ -61,14 +67,14 @@ func startPairWithAllFiles(t *testing.T) *lab.Node {
 	return c.Node(fullStatus(t, c.Nodes[0]).VIPs[0].Owner)
 }
 
-func compareWarningWithRestart(t *testing.T, n *lab.Node) {
+func compareWarningWithRestart(t *testing.T, n *lab.Node, stop func()) {
 	before, isRunning := awaitRestartCheck(t, n)
 	if !isRunning {
 		t.Log("the daemon has exited, and so cannot warn")
 		return
 	}
 	warning := before.RestartProblem
-	_ = n.Process().Stop(eventually.Slack) // the damage can also make the shutdown fail
+	stop()
 	isBack := comesBack(t, n, before.Instance)
 	t.Logf("comes back: %t; warning: %+v", isBack, warning)
 	if predicted := warning == nil || warning.LosesState; isBack != predicted {
