@@ -65,8 +65,7 @@ func (c *comparison) compareUnusedListeners(p *pair) {
 	ports := map[uint16]bool{}
 	for _, v := range p.vips {
 		for _, port := range p.owner.servicePorts[doctor.Wildcard(v.addr)] {
-			isUsed := slices.Contains(p.owner.servicePorts[v.addr], port)
-			if !isUsed && !p.standby.listeners.Accepts(netip.AddrPortFrom(v.addr, port)) {
+			if !p.standby.listeners.Accepts(netip.AddrPortFrom(v.addr, port)) {
 				ports[port] = true
 			}
 		}

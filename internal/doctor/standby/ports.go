@@ -147,7 +147,7 @@ func (c *comparison) comparePorts(tests []*portTest, answers map[string]doctor.S
 	blocked := slicesx.Filter(tests, func(t *portTest) bool { return t.isBlocked(forward) })
 	queries := map[string]doctor.ServiceQuery{}
 	addSYNs(queries, blocked, reverse)
-	blocked = c.recordSYNs(blocked, reverse, c.askSome(queries))
+	blocked = c.recordSYNs(blocked, reverse, c.ask(queries))
 	oneWay := slicesx.Filter(blocked, (*portTest).isOneWay)
 
 	type observation struct {

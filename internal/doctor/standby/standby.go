@@ -22,7 +22,7 @@ import (
 // maxGaps limits the gaps that are reported for one standby.
 const maxGaps = 10
 
-// An AskFunc sends queries to nodes, and returns an answer for each. The keys are instance IDs.
+// An AskFunc sends any number of queries to nodes, and returns an answer for each. The keys are instance IDs.
 type AskFunc func(map[string]doctor.ServiceQuery) map[string]doctor.ServiceAnswer
 
 // Input is what the coordinating node knows once the probes of doctor have finished.
@@ -62,7 +62,7 @@ func Compare(in Input, ask AskFunc) doctor.ServiceComparison {
 	queries := map[string]doctor.ServiceQuery{}
 	addRouteLookups(queries, pairs)
 	addSYNs(queries, tests, forward)
-	answers := c.askSome(queries)
+	answers := c.ask(queries)
 	for _, p := range pairs {
 		c.compareRoutes(p, answers[p.standby.instance])
 	}
@@ -75,14 +75,6 @@ func Compare(in Input, ask AskFunc) doctor.ServiceComparison {
 	return c.result
 }
 
-// askSome is like c.ask, but sends nothing if there are no queries.
-func (c *comparison) askSome(queries map[string]doctor.ServiceQuery) map[string]doctor.ServiceAnswer {
-	if len(queries) == 0 {
-		return nil
-	}
-	return c.ask(queries)
-}
-
 // describe asks the nodes of the pairs for their services, and returns the pairs whose nodes have both
 // answered.
 func (c *comparison) describe(pairs []*pair) (described []*pair) {
@@ -93,7 +85,7 @@ func (c *comparison) describe(pairs []*pair) (described []*pair) {
 			queries[p.standby.instance] = doctor.ServiceQuery{Describe: true}
 		}
 	}
-	answers := c.askSome(queries)
+	answers := c.ask(queries)
 	for _, p := range pairs {
 		c.describeHost(p.owner, answers[p.owner.instance])
 		c.describeHost(p.standby, answers[p.standby.instance])
