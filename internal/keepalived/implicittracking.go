@@ -119,7 +119,7 @@ func (t *translation) trackRouteInterfaces(g *group) {
 	in := g.origin.first()
 	var names []string
 	add := func(name string, entry *statement) {
-		isOther := name != "" && name != in.iface && !in.isVMACInterface(name)
+		isOther := name != "" && name != in.iface
 		if isOther && name != "lo" && !slices.Contains(entry.words, "no_track") {
 			names = append(names, name)
 		}

@@ -2,6 +2,7 @@ package keepalived
 
 import (
 	"cmp"
+	"fmt"
 	"net/netip"
 	"strconv"
 	"strings"
@@ -63,11 +64,12 @@ func (in *instance) isIPv6() bool {
 	return in.hasKeyword("native_ipv6")
 }
 
-// isVMACInterface reports whether name is the macvlan interface that keepalived creates for
-// use_vmac.
-func (in *instance) isVMACInterface(name string) bool {
-	defaultName := "vrrp." + in.byKeyword["virtual_router_id"].arg(0)
-	return in.hasKeyword("use_vmac") && name == cmp.Or(in.byKeyword["use_vmac"].arg(0), defaultName)
+// vmacNamePattern describes the name of the interface that quorate creates for vmac: true.
+func (in *instance) vmacNamePattern() string {
+	if in.isIPv6() {
+		return fmt.Sprintf("qv6-%d-…", in.ID)
+	}
+	return fmt.Sprintf("qv4-%d-…", in.ID)
 }
 
 const msgNotRun = "keepalived does not run this instance"
@@ -175,11 +177,6 @@ func (in *instance) readStatement(s *statement) {
 		in.plainChecksum = in.readBool(s) || in.plainChecksum
 	case "strict_mode":
 		in.strict = in.readStrict(s)
-	case "use_vmac":
-		if len(s.words) > 1 {
-			in.report(s, Changed, "imported as vmac: true; quorate names the interfaces itself (qv4-51-…), and always "+
-				"derives the MAC address from the virtual router ID")
-		}
 	}
 }
 

@@ -140,7 +140,7 @@ func (in *instance) readVIPOptions(v *vip) (reason string) {
 			}
 			// Record the VIP's interface only if it differs from the vrrp_instance's own, whose
 			// name may vary between nodes.
-			if arg != in.iface && !in.isVMACInterface(arg) {
+			if arg != in.iface {
 				v.spec.Interface = arg
 			}
 		case v.Addr().Is6():
