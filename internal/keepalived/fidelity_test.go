@@ -178,3 +178,52 @@ func TestSyncMemberWithoutID(t *testing.T) {
 		t.Errorf("Together of the imported groups W and X = %s, want [V] [W]", got)
 	}
 }
+
+// A syncWeightCase has a failing tracker with the weight -20 in a sync group, in its member A, or in both.
+type syncWeightCase struct {
+	inGroup, inMember string
+	isIgnored         bool // by keepalived; TestSyncWeightsOfRealKeepalived confirms it
+}
+
+func (c syncWeightCase) text() string {
+	return block("global_defs", "script_user root") +
+		block("vrrp_script s", "script /bin/false", "weight -20") +
+		block("vrrp_track_process p", "process absent", "weight -20") +
+		block("vrrp_sync_group G", block("group", "A", "B"), c.inGroup) +
+		router("A", "eth0", 51, "10.0.0.200/24", c.inMember) + router("B", "eth1", 52, "10.1.0.200/24")
+}
+
+var syncWeightCases = map[string]syncWeightCase{
+	"script of the member":       {inMember: block("track_script", "s"), isIgnored: true},
+	"script of the group":        {inGroup: block("track_script", "s")},
+	"script of both":             {inGroup: block("track_script", "s"), inMember: block("track_script", "s")},
+	"sync_group_tracking_weight": {inGroup: "sync_group_tracking_weight", inMember: block("track_script", "s")},
+	"interface of the member":    {inMember: block("track_interface", "down0 weight -20")},
+	"interface of the group":     {inGroup: block("track_interface", "down0 weight -20")},
+	"process of the member":      {inMember: block("track_process", "p")},
+}
+
+func TestReportOnSyncWeights(t *testing.T) {
+	for name, tc := range syncWeightCases {
+		_, report := importTexts(t, config.ElectRaft, tc.text())
+		if reported := strings.Contains(report, "keepalived ignores the weighted"); reported != tc.isIgnored {
+			t.Errorf("%s: want a trap about an ignored weight = %t, but the report is:\n%s", name, tc.isIgnored, report)
+		}
+	}
+}
+
+func TestReportOnEqualPriorities(t *testing.T) {
+	for name, tc := range map[string]struct{ n1, n2, want string }{
+		"equal":            {"priority 100", "priority 100", "the current owner keeps the VIP, as under keepalived"},
+		"address owners":   {"priority 255", "priority 255", "keepalived moves the VIP to the node with the higher IP"},
+		"different":        {"priority 150", "priority 100", ""},
+		"a weight decides": {block("track_interface", "eth1 weight 20"), block("track_interface", "eth1 weight 10"), ""},
+	} {
+		_, report := importTexts(t, config.ElectRaft,
+			router("V", "eth0", 51, "10.0.0.200/24", tc.n1), router("V", "eth0", 51, "10.0.0.200/24", tc.n2))
+		if strings.Contains(report, "on both n1 and n2") != (tc.want != "") || !strings.Contains(report, tc.want) {
+			t.Errorf("%s: want a trap about equal priorities with %q (empty means none), but the report is:\n%s",
+				name, tc.want, report)
+		}
+	}
+}

@@ -44,11 +44,7 @@ var otherFilesDir = flag.String("files", "",
 // TestMatchesRealKeepalived compares how the importer and the installed keepalived understand each
 // sample. If keepalived does not start with a sample, there is nothing to compare.
 func TestMatchesRealKeepalived(t *testing.T) {
-	tier.Long(t)
-	version, err := exec.Command("keepalived", "--version").CombinedOutput()
-	if os.Geteuid() != 0 || err != nil || !strings.Contains(string(version), "v2.2.7") {
-		t.Skip("needs root and keepalived 2.2.7")
-	}
+	requireKeepalived(t)
 	if *otherFilesDir != "" {
 		files := os.DirFS(*otherFilesDir)
 		all, err := fs.Glob(files, "*.conf")
@@ -90,6 +86,82 @@ func compareWithKeepalived(t *testing.T, data fs.FS, dir string, src Source, opt
 			}
 		}
 	})
+}
+
+// watchKeepalivedScript runs keepalived in a network namespace until it has logged the text $3. It then
+// prints the log and the interfaces. The interface down0 has no carrier.
+const watchKeepalivedScript = `
+mount -t tmpfs tmpfs /run
+for i in 0 1 2 3 4 5 6; do
+	ip link add eth$i type veth peer name peer$i && ip link set eth$i up && ip link set peer$i up
+	ip addr add 10.$i.0.1/24 dev eth$i
+done
+ip link add down0 type veth
+keepalived -f "$1" -n -l -G -D -P >"$2" 2>&1 &
+for i in $(seq 300); do
+	grep -q "$3" "$2" && break
+	sleep 0.1
+done
+cat "$2"
+ip -o link
+`
+
+func requireKeepalived(t *testing.T) {
+	t.Helper()
+	tier.Long(t)
+	version, err := exec.Command("keepalived", "--version").CombinedOutput()
+	if os.Geteuid() != 0 || err != nil || !strings.Contains(string(version), "v2.2.7") {
+		t.Skip("needs root and keepalived 2.2.7")
+	}
+}
+
+// watchKeepalived returns the output of watchKeepalivedScript for a configuration.
+func watchKeepalived(t *testing.T, text, until string) string {
+	t.Helper()
+	file := filepath.Join(t.TempDir(), "keepalived.conf")
+	must.Do(t, os.WriteFile(file, []byte(text), 0o600))
+	out := string(must.Get(exec.Command("unshare", "-n", "-m", "-p", "-f", "--mount-proc", "--kill-child",
+		"sh", "-c", watchKeepalivedScript, "sh", file, file+".log", until).CombinedOutput())(t))
+	if !strings.Contains(out, until) {
+		t.Fatalf("keepalived did not log %q:\n%s", until, out)
+	}
+	return out
+}
+
+var realLink = regexp.MustCompile(`(?m)^\d+: ([^p]\S*@eth\d):`) // not the peers
+
+func TestLinkNamesOfRealKeepalived(t *testing.T) {
+	requireKeepalived(t)
+	for name, tc := range linkNameCases {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			out := watchKeepalived(t, tc.text, "VRRP sockpool")
+			if strings.Contains(out, "Unable to create ipvlan") {
+				t.Skip("the kernel has no ipvlan support")
+			}
+			var got []string
+			for _, m := range realLink.FindAllStringSubmatch(out, -1) {
+				got = append(got, m[1])
+			}
+			slices.Sort(got)
+			if got := strings.Join(got, " "); got != tc.want {
+				t.Errorf("keepalived created %s, want %s; output:\n%s", got, tc.want, out)
+			}
+		})
+	}
+}
+
+func TestSyncWeightsOfRealKeepalived(t *testing.T) {
+	requireKeepalived(t)
+	for name, tc := range syncWeightCases {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			out := watchKeepalived(t, tc.text(), "(A) Entering MASTER STATE")
+			if applied := strings.Contains(out, "(A) Changing effective priority from 100 to 80"); applied == tc.isIgnored {
+				t.Errorf("keepalived applies the weight = %t, want %t; output:\n%s", applied, !tc.isIgnored, out)
+			}
+		})
+	}
 }
 
 // hasTrap reports whether the report has a trap about the statement that contains text.

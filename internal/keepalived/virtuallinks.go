@@ -107,8 +107,8 @@ type linkNamer struct {
 	next map[string]int // by first choice of name, the last number that was tried
 }
 
-// generate returns the first unused name of vrrp.51, vrrp1.51, vrrp2.51 and so on. The number 6 is
-// reserved for IPv6, for which it is the second choice.
+// generate returns the first unused name of vrrp.51, vrrp1.51, vrrp2.51 and so on. For IPv6, the
+// second choice is vrrp6.51.
 func (n linkNamer) generate(prefix string, id uint8, isIPv6 bool) string {
 	format := func(number string) string {
 		suffix := fmt.Sprintf("%s.%d", number, id)
@@ -121,9 +121,7 @@ func (n linkNamer) generate(prefix string, id uint8, isIPv6 bool) string {
 	}
 	for n.used[name] {
 		n.next[first]++
-		if number := n.next[first]; number != 6 {
-			name = format(strconv.Itoa(number))
-		}
+		name = format(strconv.Itoa(n.next[first]))
 	}
 	n.used[name] = true
 	return name

@@ -40,7 +40,7 @@ var linkNameCases = map[string]struct{ text, want string }{
 	},
 	"one ID on many links": {
 		sameIDOnAllLinks(),
-		"vrrp.51@eth0 vrrp1.51@eth1 vrrp2.51@eth2 vrrp3.51@eth3 vrrp4.51@eth4 vrrp5.51@eth5 vrrp7.51@eth6",
+		"vrrp.51@eth0 vrrp1.51@eth1 vrrp2.51@eth2 vrrp3.51@eth3 vrrp4.51@eth4 vrrp5.51@eth5 vrrp6.51@eth6",
 	},
 	"arguments": {
 		router("A", "eth0", 51, "10.0.0.200/24", "use_vmac 02:00:00:00:00:01") +
@@ -124,9 +124,9 @@ func TestVirtualLinksAreReplaced(t *testing.T) {
 		"iif": {wan(rules("iif wan table 5")), "eth0", "lost: iif wan table 5: " + gone},
 		"iif of an ipvlan": {lan("use_ipvlan iv 10.1.0.5", rules("iif iv table 5")),
 			"eth1; rule iif eth1 lookup 5", "matches all traffic"},
-		"oif":          {wan(rules("oif wan table 5")), "eth0", "do not copy that name"},
-		"static route": {block("static_routes", "192.0.2.0/24 dev wan") + wan(), "eth0", "do not copy that name"},
-		"tracks itself": {wan(block("track_interface", "wan")), "eth0", ""},
+		"oif":                     {wan(rules("oif wan table 5")), "eth0", "do not copy that name"},
+		"static route":            {block("static_routes", "192.0.2.0/24 dev wan") + wan(), "eth0", "do not copy that name"},
+		"tracks itself":           {wan(block("track_interface", "wan")), "eth0", ""},
 		"tracks another instance": {lan(block("track_interface", "wan weight -60")) + wan(), "eth1; track eth0", ""},
 		"sync group tracks": {
 			block("vrrp_sync_group G", block("group", "L"), block("track_interface", "wan")) + lan() + wan(),
