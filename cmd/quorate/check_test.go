@@ -158,15 +158,6 @@ func TestCheckWithKeepalivedRunning(t *testing.T) {
 		})
 	}
 	must.Do(t, err)
-	program := filepath.Join(dir, "keepalived")
-	conf := filepath.Join(dir, "keepalived.conf")
-	for name, text := range map[string]string{
-		program: "#!/bin/sh\necho up\nread end\n",
-		conf: "vrrp_instance web {\n interface eth0\n virtual_router_id 51\n" +
-			" virtual_ipaddress {\n 10.0.0.200/24\n }\n}\n",
-	} {
-		must.Do(t, os.WriteFile(name, []byte(text), 0o700))
-	}
 	expect := func(wantCode int, wantCheck, wantDoctor string) {
 		t.Helper()
 		code, stdout, stderr := quorate(t, "check", file)
@@ -180,17 +171,8 @@ func TestCheckWithKeepalivedRunning(t *testing.T) {
 	}
 	expect(exitFailed, "is statically configured on this host", "BROKEN  by-hand")
 
-	cmd := exec.Command(program, "-f", conf)
-	in, err := cmd.StdinPipe()
-	must.Do(t, err)
-	out, err := cmd.StdoutPipe()
-	if err == nil {
-		err = cmd.Start()
-	}
-	if err == nil {
-		_, err = out.Read(make([]byte, 3))
-	}
-	must.Do(t, err)
+	startFakeKeepalived(t, "vrrp_instance web {\n interface eth0\n virtual_router_id 51\n"+
+		" virtual_ipaddress {\n 10.0.0.200/24\n }\n}\n")
 	expect(exitOK, "keepalived holds 10.0.0.200/24 on eth0, so", "NOTE  keepalived  n1: keepalived manages 10.0.0.200")
 	// A host that holds VIPs may be the master, which is switched last.
 	if _, stdout, stderr := quorate(t, "check", file); !strings.Contains(stdout+stderr, "leave keepalived running") {
@@ -199,9 +181,66 @@ func TestCheckWithKeepalivedRunning(t *testing.T) {
 	unlock := must.Get(host.LockFence("prod"))(t) // as a running daemon does
 	expect(exitOK, "although quorate is running on this host", "disable --now keepalived")
 	unlock()
-	in.Close()
-	if cmd.Wait() == nil {
-		t.Error("the fake keepalived exited with 0 after its stdin was closed, want a failure from read(1)")
+}
+
+// startFakeKeepalived runs a process that is named keepalived and has the given configuration, until the
+// test ends.
+func startFakeKeepalived(t *testing.T, text string) {
+	t.Helper()
+	program := filepath.Join(t.TempDir(), "keepalived")
+	must.Do(t, os.WriteFile(program, []byte("#!/bin/sh\necho up\nread end\n"), 0o700))
+	must.Do(t, os.WriteFile(program+".conf", []byte(text), 0o600))
+	cmd := exec.Command(program, "-f", program+".conf")
+	in := must.Get(cmd.StdinPipe())(t)
+	out := must.Get(cmd.StdoutPipe())(t)
+	must.Do(t, cmd.Start())
+	t.Cleanup(func() {
+		in.Close()
+		if cmd.Wait() == nil {
+			t.Error("the fake keepalived exited with 0 after its stdin was closed, want a failure from read(1)")
+		}
+	})
+	must.Get(out.Read(make([]byte, 3)))(t)
+}
+
+// TestCheckBesideVMACInterface checks that keepalived's virtual MAC interface does not count as one of the
+// host's, if quorate takes over its instance.
+func TestCheckBesideVMACInterface(t *testing.T) {
+	const (
+		web     = "addresses: [10.0.0.200/24], "
+		missing = "interface vrrp.51 counts as missing"
+	)
+	for name, tc := range map[string]struct {
+		group    string
+		wantCode int
+		want     string
+	}{
+		"gateway":               {web + "routes: [{to: default, via: 10.0.0.9}]", exitOK, "keepalived holds 10.0.0.200/24"},
+		"route to the subnet":   {web + "routes: [{to: 10.0.0.0/24, interface: eth0}]", exitOK, ""},
+		"link-local VIP":        {"addresses: [fe80::1/64], interface: eth0", exitOK, "keepalived holds fe80::1/64"},
+		"gateway on no subnet":  {web + "routes: [{to: default, via: 10.9.0.9, interface: eth0}]", exitFailed, "outside"},
+		"named by a route":      {web + "routes: [{to: default, via: 10.0.0.9, interface: vrrp.51}]", exitFailed, missing},
+		"named by a rule":       {web + "rules: [{interface: vrrp.51, table: 5}]", exitFailed, missing},
+		"named by the group":    {web + "interface: vrrp.51", exitFailed, missing},
+		"tracked":               {web + "track_interfaces: [vrrp.51]", exitFailed, missing},
+		"instance that remains": {"addresses: [10.0.0.201/24], interface: eth0, track_interfaces: [vrrp.51]", exitOK, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			enterNetns(t)
+			parent := must.Get(netlink.LinkByName("eth0"))(t).Attrs().Index
+			link := &netlink.Macvlan{LinkAttrs: netlink.LinkAttrs{Name: "vrrp.51", ParentIndex: parent}}
+			must.Do(t, netlink.LinkAdd(link))
+			must.Do(t, netlink.LinkSetUp(link))
+			for _, vip := range []string{"10.0.0.200/24", "fe80::1/64"} {
+				must.Do(t, netlink.AddrAdd(link, must.Get(netlink.ParseAddr(vip))(t)))
+			}
+			startFakeKeepalived(t, "vrrp_instance web {\n interface eth0\n virtual_router_id 51\n use_vmac\n"+
+				" virtual_ipaddress { 10.0.0.200/24 }\n virtual_ipaddress_excluded { fe80::1/64 }\n}\n")
+			code, stdout, stderr := quorate(t, "check", configure(t, t.TempDir(), "vips: {web: {"+tc.group+"}}\n"))
+			if code != tc.wantCode || !strings.Contains(stdout+stderr, tc.want) {
+				t.Errorf("check: exit %d, want exit %d and %q; output:\n%s%s", code, tc.wantCode, tc.want, stdout, stderr)
+			}
+		})
 	}
 }
 

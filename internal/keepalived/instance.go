@@ -4,12 +4,14 @@ import (
 	"cmp"
 	"fmt"
 	"net/netip"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/keepalived/grammar"
+	"github.com/quorate/quorate/internal/util/slicesx"
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
@@ -62,6 +64,11 @@ func (in *instance) isIPv6() bool {
 		return in.Unicast[0].Addr.Is6()
 	}
 	return in.hasKeyword("native_ipv6")
+}
+
+// addresses returns the instance's VIPs, including those that are not advertised.
+func (in *instance) addresses() []netip.Addr {
+	return slicesx.Map(slices.Concat(in.vips, in.excluded), vip.Addr)
 }
 
 // vmacNamePattern describes the name of the interface that quorate creates for vmac: true.

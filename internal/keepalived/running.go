@@ -24,6 +24,35 @@ import (
 func RunningAddresses() []netip.Addr { return addressesInProc("/proc") }
 
 func addressesInProc(proc string) (out []netip.Addr) {
+	forEachProcess(proc, func(root fs.FS, args []string) { out = append(out, addressesFor(root, args)...) })
+	slices.SortFunc(out, netip.Addr.Compare)
+	return slices.Compact(out) // keepalived runs as two processes, so each VIP was found twice
+}
+
+// A Link is a macvlan or ipvlan interface that keepalived creates, and deletes when it stops.
+type Link struct {
+	Parent string
+	VIPs   []netip.Addr // all VIPs of the instance that the interface belongs to
+}
+
+// RunningLinks is like RunningAddresses for the interfaces that the processes create, by name.
+func RunningLinks() map[string]Link {
+	links := map[string]Link{}
+	forEachProcess("/proc", func(root fs.FS, args []string) {
+		if slices.ContainsFunc(args, withoutVRRP.MatchString) {
+			return
+		}
+		source, configID := sourceFor(args)
+		for name, l := range readAlone(root, source, configID).virtualLinks {
+			links[name] = Link{Parent: l.parent, VIPs: l.owner.addresses()}
+		}
+	})
+	return links
+}
+
+// forEachProcess calls fn with the root directory and the command line of each keepalived process in this
+// network namespace.
+func forEachProcess(proc string, fn func(root fs.FS, args []string)) {
 	own, _ := os.Readlink(proc + "/thread-self/ns/net")
 	names, _ := filepath.Glob(proc + "/[0-9]*/comm") // fails only for a malformed pattern
 	for _, name := range names {
@@ -45,10 +74,8 @@ func addressesInProc(proc string) (out []netip.Addr) {
 		if _, err := os.Stat(root + "/"); err != nil {
 			root = "/"
 		}
-		out = append(out, addressesFor(regularFileFS(root), args)...)
+		fn(regularFileFS(root), args)
 	}
-	slices.SortFunc(out, netip.Addr.Compare)
-	return slices.Compact(out) // keepalived runs as two processes, so each VIP was found twice
 }
 
 // AddressesAtBoot returns the VIPs that keepalived will manage after the next boot of the host whose file system

@@ -7,13 +7,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"net/netip"
 	"os"
 	"slices"
-	"sync"
 
 	"github.com/quorate/quorate/election/peerlink"
 	"github.com/quorate/quorate/fsm"
@@ -23,9 +21,6 @@ import (
 	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/host"
-	"github.com/quorate/quorate/internal/initsys"
-	"github.com/quorate/quorate/internal/keepalived"
-	"github.com/quorate/quorate/internal/util/slicesx"
 	"github.com/quorate/quorate/vipctl/fence"
 	"github.com/quorate/quorate/vipctl/kernel"
 )
@@ -114,13 +109,16 @@ func (r *Result) checkSettings(cfg *config.Config) {
 }
 
 // checkNode validates cfg against this host, for both `quorate check` and `quorate doctor`. It returns
-// the host's interfaces without keepalived's VIPs.
+// the host's interfaces without keepalived's VIPs and its own interfaces.
 func (r *Result) checkNode(cfg *config.Config) ([]config.Link, error) {
-	present, err := Links(cfg.Document)
+	present, err := listLinks()
 	if err != nil {
 		return nil, err
 	}
-	links := r.excludeKeepalivedVIPs(cfg, present)
+	links, err := r.linksAfterCutOver(cfg, present)
+	if err != nil {
+		return nil, err
+	}
 	r.checkGroups(cfg, links)
 	n := r.errorCount()
 	if cfg.Election == config.ElectRaft {
@@ -155,51 +153,6 @@ func (r *Result) checkGroups(cfg *config.Config, links []config.Link) {
 	r.checkRouting(cfg, links)
 	r.checkPrograms(cfg)
 	r.checkOtherFences(cfg)
-}
-
-// excludeKeepalivedVIPs returns links without the VIPs that a running keepalived holds and that
-// quorate is configured to take over. Such addresses are expected during a migration, so each one
-// produces a warning instead of an error.
-func (r *Result) excludeKeepalivedVIPs(cfg *config.Config, links []config.Link) []config.Link {
-	keepalivedAddrs := sync.OnceValue(keepalived.RunningAddresses) // reads the name of every process
-	isVIP := slicesx.Set(cfg.Document.Addrs())
-	var held []netip.Addr
-	serves := func(l config.Link, addr netip.Addr) bool {
-		return slices.ContainsFunc(cfg.Document.Groups, func(g fsm.Group) bool {
-			return slices.Contains(g.Addrs(), addr) &&
-				(!fsm.IsIPv6LinkLocal(addr) || config.VIPInterface(g, addr, links) == l.Name)
-		})
-	}
-	for _, l := range links {
-		for _, a := range l.Addresses {
-			if !a.Permanent || l.Loopback || !isVIP[a.Prefix.Addr()] {
-				continue
-			}
-			if addr := a.Prefix.Addr(); serves(l, addr) && slices.Contains(keepalivedAddrs(), addr) {
-				held = append(held, addr)
-				r.warnAboutKeepalived(cfg, a.Prefix, l.Name)
-			}
-		}
-	}
-	return config.WithoutAddresses(links, func(a config.LinkAddress) bool {
-		return slices.Contains(held, a.Prefix.Addr())
-	})
-}
-
-// warnAboutKeepalived reports a VIP that keepalived holds. That is expected before quorate runs on
-// this host, and a mistake afterwards.
-func (r *Result) warnAboutKeepalived(cfg *config.Config, vip netip.Prefix, link string) {
-	if host.IsFenceLocked(cfg.Cluster) {
-		r.addWarnings(finding.ByHand, &config.Error{
-			File: r.File,
-			Text: fmt.Sprintf("keepalived holds %s on %s, although quorate is running on this host", vip, link),
-			Hint: "remove the VIP from keepalived's configuration, or " + initsys.StopKeepalivedVRRP(),
-		})
-		return
-	}
-	r.warnf(finding.Keepalived, "keepalived holds %s on %s, so do not start quorate on this host yet. "+
-		"This is expected during a migration: leave keepalived running until docs/migrate.md "+
-		"says to switch this host", vip, link)
 }
 
 // checkFence records how the fence would be attached on this host. It adds an error if the kernel rejects

@@ -85,6 +85,15 @@ func validateWith(cfg *config.Config, links []config.Link, check func(*config.Co
 // config.CheckHost. The result also includes the host's own routes and rules that could conflict
 // with those in doc.
 func Links(doc fsm.Document) ([]config.Link, error) {
+	links, err := listLinks()
+	if err != nil {
+		return nil, err
+	}
+	return links, addHostRoutesAndRules(links, doc)
+}
+
+// listLinks is like Links, without routes and rules.
+func listLinks() ([]config.Link, error) {
 	links, err := rtnetlink.Dump("this host's interfaces", netlink.LinkList)
 	if err != nil {
 		return nil, err
@@ -112,11 +121,12 @@ func Links(doc fsm.Document) ([]config.Link, error) {
 				link.MacvlanParent = parent
 			}
 		}
+		link.IsIPVLAN = l.Type() == "ipvlan"
 		link.AnswersARP = link.Loopback && kernel.RepliesToLoopbackARP()
 		link.Addresses = addrs[a.Index]
 		out = append(out, link)
 	}
-	return out, errors.Join(addHostRoutes(out, doc), addHostRules(out, doc))
+	return out, nil
 }
 
 // listAddresses returns this host's addresses by interface index.

@@ -19,6 +19,11 @@ import (
 // a change.
 const routeSearchTimeout = time.Second
 
+// addHostRoutesAndRules adds to links the host's own routes and rules that matter for doc.
+func addHostRoutesAndRules(links []config.Link, doc fsm.Document) error {
+	return errors.Join(addHostRoutes(links, doc), addHostRules(links, doc))
+}
+
 // addHostRoutes adds the host's own routes to links. It includes only the routes that those in doc
 // could conflict with, be hidden by or depend on, because a router can have a million others.
 func addHostRoutes(links []config.Link, doc fsm.Document) error {
