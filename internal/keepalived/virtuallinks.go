@@ -9,7 +9,7 @@ import (
 	"github.com/quorate/quorate/internal/config/values"
 )
 
-// This file works out which interfaces keepalived creates, and what it calls them.
+// This file works out which interfaces keepalived creates, and their names.
 
 // A virtualLink is a macvlan or ipvlan interface that exists only while keepalived runs.
 type virtualLink struct {

@@ -108,7 +108,8 @@ func TestVirtualLinksAreReplaced(t *testing.T) {
 		"gateway in another subnet": {wan(routes("default via 192.0.2.1 dev wan onlink")),
 			"eth0; route 0.0.0.0/0 via 192.0.2.1 dev eth0 onlink", gone + "; imported with interface: eth0"},
 		"no route to the VIP's subnet": {
-			router("W", "eth0", 51, "10.0.0.200/24 noprefixroute", "use_vmac wan", routes("default via 10.0.0.9 dev wan onlink")),
+			router("W", "eth0", 51, "10.0.0.200/24 noprefixroute", "use_vmac wan",
+				routes("default via 10.0.0.9 dev wan onlink")),
 			"eth0; route 0.0.0.0/0 via 10.0.0.9 dev eth0 onlink", gone},
 		"direct route": {wan(routes("192.0.2.0/24 dev wan src 10.0.0.200")),
 			"eth0; route 192.0.2.0/24 dev eth0 src 10.0.0.200", "imported with interface: eth0\n"},
@@ -164,7 +165,8 @@ func TestReportNamesTheVMACInterface(t *testing.T) {
 	} {
 		_, report := importTexts(t, config.ElectRaft, router("V", "eth0", 7, vip, "use_vmac wan"))
 		if strings.Contains(report, "imported as vmac: true") != (want != "") || !strings.Contains(report, want) {
-			t.Errorf("VIP %s: want a finding about vmac with %q (empty means none), but the report is:\n%s", vip, want, report)
+			t.Errorf("VIP %s: want a finding about vmac with %q (empty means none), but the report is:\n%s",
+				vip, want, report)
 		}
 	}
 }

@@ -55,7 +55,7 @@ func findKeepalivedLinks(doc fsm.Document, links []config.Link) (parents map[str
 }
 
 // warnAboutKeepalivedLinks explains why an interface that doc names is reported as missing, although
-// the host still has it.
+// the interface still exists.
 func (r *Result) warnAboutKeepalivedLinks(doc fsm.Document, parents map[string]string) {
 	isReported := map[string]bool{}
 	for _, g := range doc.Groups {
