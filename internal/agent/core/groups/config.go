@@ -45,7 +45,7 @@ func (gs *Groups) OnConfigChanged() {
 	gs.updateTogether()
 	gs.table.byAddr = nil
 	gs.healthChecks.setDefinitions(gs.shared.State.Document.Checks)
-	gs.comparison.forgetRemovedChecks()
+	gs.comparison.onConfigChanged()
 	gs.updateRouters()
 }
 

@@ -24,11 +24,14 @@ type checkComparison struct {
 	// For each health check, when a run last passed after a failed one.
 	recoveredAt map[string]election.Instant
 	// One entry for each health check that fails on an owner. Groups share the entries.
-	verifications map[ownerFailure]*verification
+	verifications map[checkOnOwner]*verification
+	// The health checks that fail on this node, or did until just now, although they passed on an owner.
+	localFailures map[checkOnOwner]localFailure
+	configIndex   uint64 // log index at which the current configuration was applied
 }
 
-// An ownerFailure identifies a health check that fails on another node, which owns a group.
-type ownerFailure struct {
+// A checkOnOwner identifies a health check on another node, which owns a group.
+type checkOnOwner struct {
 	owner fsm.InstanceID
 	check string
 }
@@ -36,7 +39,8 @@ type ownerFailure struct {
 // A verification tracks whether a health check that fails on an owner passes on this node.
 //
 // At the end of a shared outage this node may recover first. A pass after a failure therefore
-// counts only once the owner has had time to run the health check too.
+// counts only once the owner has had time to run the health check too, unless the failure was
+// this node's alone (see localfailure.go).
 type verification struct {
 	gen       uint64           // of the core.RunCheck
 	trustedAt election.Instant // when a pass begins to count
@@ -59,7 +63,7 @@ func (c *checkComparison) standbyTrend(g *group) (election.CheckTrend, election.
 	complete := subject != 0
 	for check, def := range g.comparableChecks() {
 		r := c.checks.results[def.Name]
-		v := c.verifications[ownerFailure{owner, def.Name}]
+		v := c.verifications[checkOnOwner{owner, def.Name}]
 		switch {
 		case !subject.Contains(check):
 		case !r.Pass: // already reported, as ineligibility or as a lower priority
@@ -113,15 +117,17 @@ func (gs *Groups) OnPeerReportChanged(from fsm.InstanceID) {
 	}
 }
 
-// watchSilentOwners updates the verifications when an owner's reports stop arriving, which no event
-// indicates. It runs on every tick.
-func (c *checkComparison) watchSilentOwners() {
+// watchOwners notices what no event indicates: that an owner's reports stop arriving, or stay the
+// same. It runs on every tick.
+func (c *checkComparison) watchOwners() {
 	if !c.verifiesChecks() {
 		return
 	}
 	isHidden := func(n fsm.Node) bool { return c.isHiddenOwner(n.ID) }
 	if len(c.verifications) > 0 || slices.ContainsFunc(c.shared.Nodes(), isHidden) {
 		c.updateVerifications()
+	} else {
+		c.updateLocalFailures()
 	}
 }
 
@@ -133,12 +139,13 @@ func (c *checkComparison) verifiesChecks() bool {
 // updateVerifications starts a verification for each health check that has begun to fail on an
 // owner, and discards those of the health checks that no longer fail there.
 func (c *checkComparison) updateVerifications() {
+	c.updateLocalFailures()
 	previous := c.verifications
 	c.verifications = nil
 	if !c.verifiesChecks() {
 		return
 	}
-	current := map[ownerFailure]*verification{}
+	current := map[checkOnOwner]*verification{}
 	for _, g := range c.table.all() {
 		if len(g.def.Checks) == 0 {
 			continue
@@ -148,13 +155,13 @@ func (c *checkComparison) updateVerifications() {
 			continue
 		}
 		for check, def := range g.comparableChecks() {
-			key := ownerFailure{g.assignment().Owner, def.Name}
+			key := checkOnOwner{g.assignment().Owner, def.Name}
 			if !subject.Contains(check) || current[key] != nil {
 				continue
 			}
 			current[key] = previous[key]
 			if current[key] == nil {
-				current[key] = c.startVerification(def)
+				current[key] = c.startVerification(key, def)
 			}
 		}
 	}
@@ -164,9 +171,9 @@ func (c *checkComparison) updateVerifications() {
 	}
 }
 
-func (c *checkComparison) startVerification(def *fsm.Check) *verification {
+func (c *checkComparison) startVerification(key checkOnOwner, def *fsm.Check) *verification {
 	v := &verification{gen: c.shared.NextGen()}
-	if at, ok := c.recoveredAt[def.Name]; ok {
+	if at, ok := c.recoveredAt[def.Name]; ok && !c.failedAlone(key) {
 		v.trustedAt = at.Add(c.recoveryLag(def))
 	}
 	c.shared.Emit(core.RunCheck{Check: def.Name, Gen: v.gen})
@@ -192,9 +199,12 @@ func (c *checkComparison) onCheckRun(prev, cur core.CheckResult) (hasNews bool) 
 	if prev.LastRun.IsFailure() && cur.LastRun == core.RunPassed {
 		c.recoveredAt[cur.Check] = c.shared.Now
 	}
+	if !prev.LastRun.IsFailure() && cur.LastRun.IsFailure() { // may be the start of a shared outage
+		maps.DeleteFunc(c.localFailures, func(key checkOnOwner, _ localFailure) bool { return key.check == cur.Check })
+	}
 	for key, v := range c.verifications {
 		if key.check == cur.Check {
-			c.updateDelay(v, def, prev, cur)
+			c.updateDelay(key, v, def, prev, cur)
 		}
 	}
 	hasNews = prev.LastRun != cur.LastRun || len(c.verifications) > 0
@@ -203,11 +213,11 @@ func (c *checkComparison) onCheckRun(prev, cur core.CheckResult) (hasNews bool) 
 
 // updateDelay postpones the time from which v trusts a pass, if the health check has just
 // recovered. That happens once per outage of this node.
-func (c *checkComparison) updateDelay(v *verification, def *fsm.Check, prev, cur core.CheckResult) {
+func (c *checkComparison) updateDelay(key checkOnOwner, v *verification, def *fsm.Check, prev, cur core.CheckResult) {
 	verifiedFor := c.shared.Since(max(v.trustedAt, c.recoveredAt[def.Name]))
 	switch {
 	case cur.LastRun == core.RunPassed:
-		if prev.LastRun.IsFailure() && !v.delayed {
+		if prev.LastRun.IsFailure() && !v.delayed && !c.failedAlone(key) {
 			v.trustedAt = c.shared.Now.Add(c.recoveryLag(def))
 			v.delayed = true
 		}
@@ -230,9 +240,11 @@ func (c *checkComparison) updateAnyFailure() {
 	}
 }
 
-// forgetRemovedChecks discards the state of the comparison for health checks that are no longer
-// configured.
-func (c *checkComparison) forgetRemovedChecks() {
+// onConfigChanged discards the state of the comparison for health checks that are no longer
+// configured. It also discards all local failures, because a health check may now test something else.
+func (c *checkComparison) onConfigChanged() {
+	c.configIndex = c.shared.State.Index
+	c.localFailures = nil
 	maps.DeleteFunc(c.recoveredAt, func(name string, _ election.Instant) bool {
 		return c.checks.defs[name] == nil
 	})
