@@ -20,6 +20,9 @@ const (
 	diskAdvice = "free up space on the disk that holds data_dir on %s, or repair that disk"
 	// WitnessDiskAdvice is the same advice for a shared witness, which has no data_dir.
 	WitnessDiskAdvice = "free up space on the disk of the witness, or repair that disk"
+	// roleAdvice follows the repair of a standby whose health check may select a role; see maySelectRole.
+	roleAdvice = "a health check has not passed there since quorate started: if it is meant to fail on a standby, " +
+		"set selects_role"
 	// maxDetails limits the different causes that one note names.
 	maxDetails = 3
 )
@@ -37,9 +40,21 @@ func detailsToReport(s nodestatus.Status) (notes []nodestatus.ReportedFinding) {
 		}
 	}
 	for _, reason := range slices.Sorted(maps.Keys(byReason)) {
-		notes = append(notes, ineligibilityNote(s.NodeInterface, reason, byReason[reason]))
+		note := ineligibilityNote(s.NodeInterface, reason, byReason[reason])
+		if slices.ContainsFunc(byReason[reason], func(v *nodestatus.VIPStatus) bool { return maySelectRole(s, v) }) {
+			note.Advice = roleAdvice
+		}
+		notes = append(notes, note)
 	}
 	return append(notes, weightedFaultNotes(s)...)
+}
+
+// maySelectRole reports whether a health check has never passed on this node, a standby, while the owner
+// is healthy. A script that passes only on a database's primary looks like that, and so does a service that
+// is down since the start.
+func maySelectRole(s nodestatus.Status, v *nodestatus.VIPStatus) bool {
+	hasHealthyOwner := v.IsServed() && !v.OwnerFailing
+	return v.NeverPassed && v.FailingCode == codeCheckFailed && v.Owner != s.Node && hasHealthyOwner
 }
 
 // DiskNote returns the note with which a voter tells its peers the error of its disk.

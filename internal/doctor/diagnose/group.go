@@ -249,6 +249,9 @@ func healthCheckFindings(
 	if v.Failing && !isStarting(s) && !(isOwner && v.OwnerFailing) {
 		message := fmt.Sprintf("failing on %s: %s", s.Node, strings.Join(v.FailingReasons, "; "))
 		f := newFinding(finding.Check, severity, message, cmp.Or(repairAdvice(v.FailingCode, s.Node, v.Announce != ""), advice))
+		if maySelectRole(s, v) {
+			f.Advice += "; " + roleAdvice
+		}
 		f.scope.failing = v.FailingCode
 		out = append(out, f.about(s.Node).formerly(finding.Group))
 	}

@@ -2,14 +2,17 @@ package bubble
 
 import (
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/internal/finding"
+	"github.com/quorate/quorate/internal/nodestatus"
 )
 
 // wantVerdict fails unless the host's status has the given verdict.
@@ -120,6 +123,67 @@ func TestWitnessWithoutUDPIsNamed(t *testing.T) {
 		w.kill()
 		c.sampleFindings(15*time.Second, time.Second, func(*host, []diagnose.Finding) {})
 		c.sampleFindings(10*time.Second, time.Second, wantNoEvidence)
+		c.killAll()
+	})
+}
+
+// statusWithReports returns the host's status with the findings that a daemon receives from its peers.
+func (h *host) statusWithReports() nodestatus.Status {
+	s := h.status()
+	for _, peer := range h.c.hosts {
+		if peer != h {
+			i := slices.IndexFunc(s.Members, func(m nodestatus.MemberStatus) bool { return m.Name == peer.name() })
+			s.Members[i].Findings = diagnose.FindingsToReport(peer.status())
+		}
+	}
+	return s
+}
+
+// TestAdviceNamesSelectsRole checks that every node suggests selects_role for a standby's health check,
+// but only if that check has never passed there and passes on the owner.
+func TestAdviceNamesSelectsRole(t *testing.T) {
+	example := manualExample{name: "quorate.yaml", text: `
+cluster: prod
+peers: [10.0.0.1:7950, 10.0.0.2:7950, 10.0.0.3:7950]
+key_file: /etc/quorate/cluster.key
+checks: {svc: {file: /run/ready}}
+vips: {web: {addresses: [10.0.0.200/24], checks: [svc]}}
+`}
+	synctest.Test(t, func(t *testing.T) {
+		c := example.startCluster(t)
+		owner := c.hosts[0].status().VIPs[0].Owner
+		isOwner := func(h *host) bool { return h.name() == owner }
+		// A health check that is added later has no result yet.
+		c.editDocument(c.leader(), func(doc *fsm.Document) {
+			doc.Checks = slices.Clone(doc.Checks)
+			doc.Checks[0].Name = "primary"
+			doc.Groups = slices.Clone(doc.Groups)
+			doc.Groups[0].Checks = []string{"primary"}
+		})
+		c.run(time.Second)
+		for _, step := range []struct {
+			name   string
+			passes func(*host) bool
+			want   bool
+		}{
+			{"fails everywhere", func(*host) bool { return false }, false},
+			{"has passed only on the owner", isOwner, true},
+			{"passes everywhere", func(*host) bool { return true }, false},
+			{"fails again on the standbys", isOwner, false},
+		} {
+			for _, h := range c.hosts {
+				h.proc.member.Agent().Post(core.CheckResult{Check: "primary", Pass: step.passes(h), Reason: "exit status 1"})
+			}
+			c.run(observationPeriod)
+			for _, h := range c.hosts {
+				findings := diagnose.Findings(h.statusWithReports())
+				namesKey := func(f diagnose.Finding) bool { return strings.Contains(f.Advice, "selects_role") }
+				if got := len(findings) > 0 && namesKey(findings[0]); got != step.want {
+					c.fail("the health check %s: the first advice on %s names selects_role: %t, want %t; findings: %+v",
+						step.name, h.name(), got, step.want, findings)
+				}
+			}
+		}
 		c.killAll()
 	})
 }

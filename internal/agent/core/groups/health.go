@@ -146,6 +146,18 @@ func (h *groupHealth) isOtherRoleExpected() bool {
 	return h.shared.Standalone || !h.assignment().Owner.IsZero() && !h.isOwner()
 }
 
+// hasNeverPassed reports whether an ordinary health check of weight zero has failed on this node ever
+// since the daemon started.
+func (h *groupHealth) hasNeverPassed() bool {
+	checks := &h.groups.healthChecks
+	for _, def := range h.comparableChecks() {
+		if _, known := checks.results[def.Name]; known && def.Weight == 0 && !checks.hasPassed[def.Name] {
+			return true
+		}
+	}
+	return false
+}
+
 func checkFailure(r core.CheckResult) nodestatus.Failure {
 	return nodestatus.Failure{Text: "check " + r.Check + ": " + r.Reason, Output: r.Output}
 }

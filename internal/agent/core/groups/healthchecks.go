@@ -9,6 +9,8 @@ import (
 type healthCheckSet struct {
 	defs    map[string]*fsm.Check
 	results map[string]core.CheckResult // no entry until the check has produced a result
+	// hasPassed holds the health checks that have passed at least once since the daemon started.
+	hasPassed map[string]bool
 }
 
 // setDefinitions replaces the health checks with those of a new cluster configuration. It discards
@@ -21,6 +23,7 @@ func (s *healthCheckSet) setDefinitions(defs []fsm.Check) {
 	for name := range s.defs {
 		if byName[name] == nil {
 			delete(s.results, name)
+			delete(s.hasPassed, name)
 		}
 	}
 	s.defs = byName
@@ -31,6 +34,9 @@ func (s *healthCheckSet) setDefinitions(defs []fsm.Check) {
 func (gs *Groups) onHealthCheckResult(ev core.CheckResult) {
 	prev, known := gs.healthChecks.results[ev.Check]
 	gs.healthChecks.results[ev.Check] = ev
+	if ev.Pass {
+		gs.healthChecks.hasPassed[ev.Check] = true
+	}
 	def := gs.healthChecks.defs[ev.Check]
 	changed := !known || prev.Pass != ev.Pass || isFalling(def, prev) != isFalling(def, ev)
 	if changed {

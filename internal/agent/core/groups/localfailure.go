@@ -9,7 +9,7 @@ import (
 	"github.com/quorate/quorate/internal/util/mapsx"
 )
 
-// This file tells a standby's own failure of a health check from an outage that it shares with the
+// This file distinguishes a standby's own failure of a health check from an outage shared with the
 // owner. Only the end of a shared outage needs the delay in verification.go. The typical own failure
 // is that of a script which passes only on the primary of a database.
 
