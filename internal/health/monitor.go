@@ -206,7 +206,8 @@ func (m *monitor) logChange(before checkState) {
 	case after.pass:
 		m.c.opt.Log.Info("health check passed", "check", name)
 	case m.spec.check.SelectsRole:
-		m.c.opt.Log.Info("role check fails; this node is in another role", "check", name, "error", failure)
+		// The failure is normal on a replica, but does not prove that this node is one.
+		m.c.opt.Log.Info("role check fails", "check", name, "error", failure)
 	case after.starting:
 		m.c.opt.Log.Info("owner-only health check has not passed yet", "check", name, "error", failure)
 	default:
