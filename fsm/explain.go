@@ -222,9 +222,9 @@ func (p *plan) isWaitingForRole(group int) bool {
 func (p *plan) describeWaitForRole(group int) string {
 	const next = "the group will go to the first node on which its role check passes"
 	if p.assignment(group).Owner.IsZero() {
-		return "the group is down, because no available node has the role; " + next
+		return "the group is down, because no available node passes the role check; " + next
 	}
-	return fmt.Sprintf("the group is down, because %s and no other node has the role; %s",
+	return fmt.Sprintf("the group is down, because %s and no other node passes the role check; %s",
 		reasonDescriptions[p.exclusionReason(group, p.owner(group))], next)
 }
 

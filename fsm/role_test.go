@@ -26,8 +26,8 @@ func TestGroupFollowsRole(t *testing.T) {
 	sc.alive("n2", false)
 	sc.want("")
 	e, err := Explain(sc.s, sc.v, "db")
-	if err != nil || !strings.Contains(e.Next[0], "no other node has the role") {
-		t.Errorf("Explain() without a primary = %q, %v; want it to report that no node has the role", e.Next, err)
+	if err != nil || !strings.Contains(e.Next[0], "no other node passes the role check") {
+		t.Errorf("Explain() without a primary = %q, %v; want it to report that no node passes the role check", e.Next, err)
 	}
 	const excluded = "is excluded until its role check for this group is known to pass"
 	if why := e.Candidates[1].Why; !slices.Contains(why, excluded) {

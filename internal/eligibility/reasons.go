@@ -82,7 +82,7 @@ var (
 		repair:    "wait until the configuration is active on {node}"}
 	UnknownRole = &Reason{Name: "other-role", Effect: Excluded, Chosen: true, Overridable: true,
 		predicate: "is excluded until its role check for {group} is known to pass",
-		repair:    promote}
+		repair:    restoreRole}
 	Overdue = &Reason{Name: "overdue", Effect: Excluded,
 		predicate: "did not bring up {group} in time",
 		repair:    "fix the error that the daemon has logged on {node}"}
@@ -95,8 +95,11 @@ var (
 const (
 	isIneligible = "is ineligible for {group}"
 	checkVLAN    = "check the VLAN and the switch port of that interface on {node}"
-	promote      = "promote the service on one node, so that the role check passes there"
 	failsCheck   = "fails a health check for {group}"
+	// A role check also fails on a primary whose check gets no answer. A promotion would then create
+	// a second primary.
+	restoreRole = "find out why the role check fails, because a primary may still be running; promote the service " +
+		"on one node only if no node is the primary and no tool, such as Patroni, manages the role"
 )
 
 // reported holds the reasons that a node reports about itself, one for each group.
@@ -149,8 +152,8 @@ var reported = named(map[election.Unfit]*Reason{
 			"(`quorate explain GROUP` shows a script's output)"},
 	election.UnfitRoleCheckFailed: {Effect: Failing, FailsCheck: true, Chosen: true,
 		predicate: failsCheck,
-		detail:    "the node is in another role, according to a health check with selects_role",
-		repair:    promote},
+		detail:    "a health check with selects_role is failing",
+		repair:    restoreRole},
 	election.UnfitBackoff: {Effect: Failing, FailsCheck: true, Overridable: true,
 		predicate: failsCheck,
 		detail:    "the service failed when the node last owned the group, and the node is backing off",

@@ -20,12 +20,14 @@ func (w *world) whyUnowned(g *fsm.Group) *nodestatus.Obstacles {
 		if m.node.ID.IsZero() || m.node.Role != fsm.Member {
 			continue
 		}
-		o := w.in.Verdict(m.node, g).Worst()
+		verdict := w.in.Verdict(m.node, g)
+		o := verdict.Worst()
 		if o.Effect < eligibility.Failing {
 			return nil
 		}
-		if o.Unfit != 0 {
-			o.Cause = cmp.Or(o.Cause, m.Causes[o.Unfit.String()])
+		o.Cause = m.causeOf(o)
+		if o.Reason == eligibility.UnknownRole {
+			o.Cause = m.checkErrors(verdict)
 		}
 		if o.Remedy() == "" {
 			repairable = append(repairable, o)
@@ -38,6 +40,24 @@ func (w *world) whyUnowned(g *fsm.Group) *nodestatus.Obstacles {
 		repairable = removable // otherwise VIPStatus.Remedy has these, if that helps
 	}
 	return &nodestatus.Obstacles{Reason: listReasons(reasons), Advice: adviseOn(repairable)}
+}
+
+// causeOf returns the most exact description of o, an obstacle of m, or "" if only its reason is known.
+func (m member) causeOf(o eligibility.Obstacle) string {
+	if o.Unfit == 0 {
+		return o.Cause
+	}
+	return cmp.Or(o.Cause, m.Causes[o.Unfit.String()])
+}
+
+// checkErrors returns the errors of the health checks that fail on m, or "" if they are not known. Only
+// the error tells a replica from a primary whose role check gets no answer.
+func (m member) checkErrors(v eligibility.Verdict) string {
+	failing, ok := slicesx.Find(v, func(o eligibility.Obstacle) bool { return o.FailsCheck })
+	if !ok {
+		return ""
+	}
+	return m.causeOf(failing)
 }
 
 // adviseOn says how to remove the first few kinds of obstacle. Nodes that need the same repair share a sentence.

@@ -35,7 +35,7 @@ func detailsToReport(s nodestatus.Status) (notes []nodestatus.ReportedFinding) {
 	byReason := map[nodestatus.Code][]*nodestatus.VIPStatus{}
 	for i := range s.VIPs {
 		v := &s.VIPs[i]
-		if reason := reportedReason(v); v.Owner != s.Node && reason != "" && isFaultCode(reason) {
+		if reason := reportedReason(v); v.Owner != s.Node && peersNeedDetails(v, reason) {
 			byReason[reason] = append(byReason[reason], v)
 		}
 	}
@@ -55,6 +55,13 @@ func detailsToReport(s nodestatus.Status) (notes []nodestatus.ReportedFinding) {
 func maySelectRole(s nodestatus.Status, v *nodestatus.VIPStatus) bool {
 	hasHealthyOwner := v.IsServed() && !v.OwnerFailing
 	return v.NeverPassed && v.FailingCode == codeCheckFailed && v.Owner != s.Node && hasHealthyOwner
+}
+
+// peersNeedDetails reports whether the peers show why this node is ineligible for the group. A role
+// check fails on every healthy replica, so its error matters only while the group has no owner.
+func peersNeedDetails(v *nodestatus.VIPStatus, reason nodestatus.Code) bool {
+	failsRoleCheck := reason == nodestatus.IneligibleCode(election.UnfitRoleCheckFailed)
+	return isFaultCode(reason) || failsRoleCheck && v.Owner == ""
 }
 
 // DiskNote returns the note with which a voter tells its peers the error of its disk.

@@ -196,7 +196,7 @@ func downFinding(s nodestatus.Status, v *nodestatus.VIPStatus) Finding {
 	f.inferred = true
 	f.Advice = "if this persists, fix the cause that `quorate status` shows on " + v.Owner
 	if len(v.OtherRole) > 0 {
-		f.Message += ", and nodes in another role cannot take over (check " + humanize.Join(v.OtherRole) + ")"
+		f.Message += ", and nodes that fail the role check cannot take over (check " + humanize.Join(v.OtherRole) + ")"
 	}
 	return f
 }
