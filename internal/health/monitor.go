@@ -190,7 +190,9 @@ func (m *monitor) recordResult(a attempt, err error) {
 		r.LastRun = m.state.lastRun
 		r.Request = a.request
 	}
-	if changed || r.LastRun != m.reported.LastRun || r.Request != m.reported.Request {
+	// A role check fails for as long as the node is a replica, so its first error would become outdated.
+	hasNewError := m.spec.check.RequiresRole() && r.Reason != m.reported.Reason
+	if changed || hasNewError || r.LastRun != m.reported.LastRun || r.Request != m.reported.Request {
 		m.reported = r
 		m.c.report(m.spec, r)
 	}

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"context"
 	"log/slog"
 	"strings"
 	"testing"
@@ -27,4 +28,19 @@ func TestRoleCheckTimeoutIsNotLoggedAsAnotherRole(t *testing.T) {
 	if got := log.String(); !strings.Contains(got, want) {
 		t.Errorf("the log after a timeout of a role check = %q, want it to contain %q", got, want)
 	}
+}
+
+// The role check of a replica first fails because the service is still starting. The status must not
+// keep showing that error once the service answers.
+func TestRoleCheckReportsItsLatestError(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		primary := check("primary")
+		primary.SelectsRole = true
+		h := start(t, document(primary), map[string]func(context.Context) error{"primary": waitForTimeout})
+		time.Sleep(time.Minute)
+		h.expectReports(t, "primary false timed out (timeout 500ms)")
+		h.setProbe("primary", fail)
+		time.Sleep(time.Minute)
+		h.expectReports(t, "primary false status 500, want 200")
+	})
 }
