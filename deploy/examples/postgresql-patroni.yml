@@ -13,7 +13,7 @@ restapi:
 bootstrap:
   dcs:
     ttl: 30
-    loop_wait: 10
+    loop_wait: 5                    # see the health check primary in postgresql.yaml
     retry_timeout: 10
     failsafe_mode: true             # without etcd, stay primary while the other member is reachable
     postgresql:

@@ -41,7 +41,7 @@ var exampleSetups = map[string]exampleSetup{
 	"vrrp-router.yaml":     {hosts: []int{1, 2}},
 	"dual-master.yaml":     {threeHosts, serveOK("127.0.0.1:80")},
 	"spread-five.yaml":     {[]int{1, 2, 3, 4, 5}, serveOK("127.0.0.1:443")},
-	"postgresql.yaml":      {threeHosts, servePatroniAPI},
+	"postgresql.yaml":      {threeHosts, imitatePatroni},
 	"ipv6.yaml": {threeHosts, func(t *testing.T, h *host) {
 		own := "fd00::" + strings.TrimPrefix(h.Name, "n")
 		h.run(t, fmt.Sprintf(`ip addr add %s/64 dev eth0 nodad && sed -i '/^address:/s/fd00::1/%[1]s/' /etc/quorate/quorate.yaml`,
@@ -141,11 +141,22 @@ func serveOK(address string) func(*testing.T, *host) {
 	return func(t *testing.T, h *host) { h.serve(t, address, func(http.ResponseWriter, *http.Request) {}) }
 }
 
-// servePatroniAPI imitates Patroni's REST API, with n1 as the primary.
-func servePatroniAPI(t *testing.T, h *host) {
+// imitatePatroni imitates Patroni's REST API and PostgreSQL's data directory, with n1 as the primary.
+// The witness n3 has neither, and lacks the user postgres.
+func imitatePatroni(t *testing.T, h *host) {
+	if h.Name == "n3" {
+		h.run(t, "sed -i /^postgres:/d /etc/passwd")
+		return
+	}
+	h.run(t, "id postgres || useradd --system --user-group postgres")
+	h.start(t, "postgres", asPostgres+"sleep 1d")
+	h.run(t, "install -d -o postgres -m 700 "+dataDir)
+	h.run(t, "(cat /run/postgres.main; echo ready) >"+dataDir+"/postmaster.pid")
 	passing := []string{"/health"}
 	if h.Name == "n1" {
 		passing = append(passing, "/primary")
+	} else {
+		h.run(t, "touch "+dataDir+"/standby.signal")
 	}
 	h.serve(t, "127.0.0.1:8008", func(w http.ResponseWriter, r *http.Request) {
 		if !slices.Contains(passing, r.URL.Path) {

@@ -123,8 +123,8 @@ func (s *site) checkAlerts(t *testing.T) error {
 	return nil
 }
 
-// scrape returns the metrics of the host's daemon.
-func (h *host) scrape() (string, error) {
+// httpClient returns a client that connects from the host.
+func (h *host) httpClient() *http.Client {
 	dial := func(_ context.Context, network, address string) (conn net.Conn, err error) {
 		err = h.Do(func() error {
 			conn, err = net.Dial(network, address)
@@ -132,11 +132,15 @@ func (h *host) scrape() (string, error) {
 		})
 		return conn, err
 	}
-	client := http.Client{
+	return &http.Client{
 		Timeout:   10 * time.Second,
 		Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true},
 	}
-	resp, err := client.Get("http://" + metricsAddress + "/metrics")
+}
+
+// scrape returns the metrics of the host's daemon.
+func (h *host) scrape() (string, error) {
+	resp, err := h.httpClient().Get("http://" + metricsAddress + "/metrics")
 	if err != nil {
 		return "", err
 	}

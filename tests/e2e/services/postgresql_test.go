@@ -50,16 +50,31 @@ type database struct {
 	roles  map[*host]*client // connect to the node addresses; a reply is "primary" or "replica"
 }
 
-const patronictl = "patronictl -c /etc/patroni/config.yml "
+const (
+	patronictl     = "patronictl -c /etc/patroni/config.yml "
+	dataDir        = "/var/lib/postgresql/patroni"
+	killPostgreSQL = "kill -9 $(head -n 1 " + dataDir + "/postmaster.pid)"
+)
 
-func newDatabase(t *testing.T) *database {
+// newDatabaseSite installs the example, and starts nothing.
+func newDatabaseSite(t *testing.T) *site {
 	t.Helper()
-	s := newSite(t, "postgresql.yaml", "patroni", "etcd", "/usr/lib/postgresql/15/bin/postgres")
+	tier.Long(t)
+	if !*withPostgreSQL {
+		t.Skip("this test takes minutes; make services-test runs it")
+	}
+	return newSite(t, "postgresql.yaml", "patroni", "etcd", "nft", "/usr/lib/postgresql/15/bin/postgres")
+}
+
+// startDatabase starts the example, with startQuorate for the daemons. The test fails if a write
+// through the VIP ever reaches a read-only server.
+func startDatabase(t *testing.T, s *site, startQuorate func(*host, *testing.T)) *database {
+	t.Helper()
 	for _, h := range s.hosts {
 		h.installExample(t, "postgresql-etcd.env")
 		h.start(t, "etcd", startEtcd)
+		startQuorate(h, t)
 	}
-	s.startQuorate(t)
 	for _, h := range s.hosts[:2] {
 		h.writeFile(t, "/etc/hostname", h.Name+"\n")
 		h.installExample(t, "postgresql-patroni.yml")
@@ -90,16 +105,34 @@ func newDatabase(t *testing.T) *database {
 			return sql(h.IPv4.String(), "SELECT CASE WHEN pg_is_in_recovery() THEN 'replica' ELSE 'primary' END")
 		})
 	}
+	t.Cleanup(func() { d.checkNoReadOnlyServer(t) })
 	return d
 }
+
+func (d *database) checkNoReadOnlyServer(t *testing.T) {
+	t.Helper()
+	for _, text := range d.writes.since(0).errors {
+		if strings.Contains(text, "read-only") {
+			t.Errorf("a write through the VIP failed with %q, want the VIP never to lead to a replica", text)
+		}
+	}
+}
+
+// otherServer returns the database host that is not h.
+func (d *database) otherServer(h *host) *host { return d.hosts[1-slices.Index(d.hosts, h)] }
 
 // failover calls do, after which the other host must become the primary and hold the VIP. From then
 // on, no write through the VIP may reach the old primary.
 func (d *database) failover(t *testing.T, what string, do func(owner, other *host)) {
 	t.Helper()
 	d.awaitReplication(t)
-	owner := d.awaitOwner(t)
-	other := d.hosts[1-slices.Index(d.hosts, owner)]
+	d.failOverFrom(t, what, d.awaitOwner(t), do)
+}
+
+// failOverFrom is like failover, but calls do at once.
+func (d *database) failOverFrom(t *testing.T, what string, owner *host, do func(owner, other *host)) {
+	t.Helper()
+	other := d.otherServer(owner)
 	from := lab.Now()
 	d.writes.awaitFailover(t, d.site, what, owner, func() { do(owner, other) })
 	promoted, ok := d.roles[other].firstReply(from, "primary")
@@ -132,24 +165,22 @@ func (d *database) awaitReplication(t *testing.T) {
 		}
 		return false
 	})
-	out, _ := d.hosts[0].Run(patronictl + "list")
-	t.Log(out)
+}
+
+// switchOver makes other the primary.
+func switchOver(t *testing.T, owner, other *host) {
+	t.Helper()
+	owner.run(t, patronictl+"switchover --force --candidate "+other.Name+" 2>&1")
 }
 
 func TestPostgreSQL(t *testing.T) {
-	tier.Long(t)
-	if !*withPostgreSQL {
-		t.Skip("this test takes minutes; make services-test runs it")
-	}
-	d := newDatabase(t)
-	d.failover(t, "a switchover", func(owner, other *host) {
-		owner.run(t, patronictl+"switchover --force --candidate "+other.Name+" 2>&1")
-	})
+	d := startDatabase(t, newDatabaseSite(t), (*host).startQuorate)
+	d.failover(t, "a switchover", func(owner, other *host) { switchOver(t, owner, other) })
 
 	d.awaitReplication(t)
 	d.wantHealthy(t)
 	d.writes.step(t, "PostgreSQL is killed", func() {
-		d.awaitOwner(t).run(t, "kill -9 $(head -n 1 /var/lib/postgresql/patroni/postmaster.pid)")
+		d.awaitOwner(t).run(t, killPostgreSQL)
 		time.Sleep(time.Second)
 	})
 
