@@ -213,9 +213,14 @@ func TestReportOnSyncWeights(t *testing.T) {
 }
 
 func TestReportOnEqualPriorities(t *testing.T) {
+	const backup = "priority 255\nstate BACKUP"
 	for name, tc := range map[string]struct{ n1, n2, want string }{
 		"equal":            {"priority 100", "priority 100", "the current owner keeps the VIP, as under keepalived"},
 		"address owners":   {"priority 255", "priority 255", "keepalived moves the VIP to the node with the higher IP"},
+		"both MASTER":      {"state MASTER", "state MASTER", "keepalived moves the VIP to the node with the higher IP"},
+		"both BACKUP":      {backup, backup, "the current owner keeps the VIP, as under keepalived"},
+		"n1 is BACKUP":     {backup, "state MASTER", "keepalived moves the VIP to n2 if that node has the higher IP"},
+		"n2 is BACKUP":     {"priority 255", backup, "keepalived moves the VIP to n1 if that node has the higher IP"},
 		"different":        {"priority 150", "priority 100", ""},
 		"a weight decides": {block("track_interface", "eth1 weight 20"), block("track_interface", "eth1 weight 10"), ""},
 	} {

@@ -51,6 +51,11 @@ func (in *instance) hasKeyword(keyword string) bool { return in.byKeyword[keywor
 // isMaster reports whether the instance is configured with state MASTER.
 func (in *instance) isMaster() bool { return in.byKeyword["state"].arg(0) == "MASTER" }
 
+// startsAsMaster reports whether keepalived takes the VIPs at startup without waiting for adverts.
+func (in *instance) startsAsMaster() bool {
+	return in.Priority == 255 && in.byKeyword["state"].arg(0) != "BACKUP"
+}
+
 // isIPv6 reports whether the instance runs VRRP over IPv6, which is determined by its first
 // address.
 func (in *instance) isIPv6() bool {
