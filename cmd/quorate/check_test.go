@@ -203,6 +203,36 @@ func startFakeKeepalived(t *testing.T, text string) {
 	must.Get(out.Read(make([]byte, 3)))(t)
 }
 
+// addMacvlan creates a macvlan on eth0.
+func addMacvlan(t *testing.T, name, mac string, addresses ...string) {
+	t.Helper()
+	link := &netlink.Macvlan{LinkAttrs: netlink.LinkAttrs{
+		Name:         name,
+		ParentIndex:  must.Get(netlink.LinkByName("eth0"))(t).Attrs().Index,
+		HardwareAddr: must.Get(net.ParseMAC(mac))(t),
+	}}
+	must.Do(t, netlink.LinkAdd(link))
+	must.Do(t, netlink.LinkSetUp(link))
+	for _, a := range addresses {
+		must.Do(t, netlink.AddrAdd(link, must.Get(netlink.ParseAddr(a))(t)))
+	}
+}
+
+// TestCheckWithVMACNameTaken checks that the user's macvlan counts as the host's own although use_vmac
+// names it, and that the interface which keepalived creates instead does not.
+func TestCheckWithVMACNameTaken(t *testing.T) {
+	enterNetns(t)
+	addMacvlan(t, "mv0", "02:00:00:00:00:01", "10.8.0.1/24")
+	addMacvlan(t, "vrrp.51", "00:00:5e:00:01:33", "10.0.0.200/24")
+	startFakeKeepalived(t, "vrrp_instance web {\n interface eth0\n virtual_router_id 51\n use_vmac mv0\n"+
+		" virtual_ipaddress { 10.0.0.200/24 }\n}\n")
+	file := configure(t, t.TempDir(), "vips: {web: {addresses: [10.0.0.200/24], routes: "+
+		"[{to: default, via: 10.0.0.9}, {to: 192.0.2.0/24, via: 10.8.0.9, interface: mv0}]}}\n")
+	if code, stdout, stderr := quorate(t, "check", file); code != exitOK {
+		t.Errorf("check: exit %d, want exit %d; output:\n%s%s", code, exitOK, stdout, stderr)
+	}
+}
+
 // TestCheckBesideVMACInterface checks that keepalived's virtual MAC interface does not count as one of the
 // host's, if quorate takes over its instance.
 func TestCheckBesideVMACInterface(t *testing.T) {
@@ -227,13 +257,7 @@ func TestCheckBesideVMACInterface(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			enterNetns(t)
-			parent := must.Get(netlink.LinkByName("eth0"))(t).Attrs().Index
-			link := &netlink.Macvlan{LinkAttrs: netlink.LinkAttrs{Name: "vrrp.51", ParentIndex: parent}}
-			must.Do(t, netlink.LinkAdd(link))
-			must.Do(t, netlink.LinkSetUp(link))
-			for _, vip := range []string{"10.0.0.200/24", "fe80::1/64"} {
-				must.Do(t, netlink.AddrAdd(link, must.Get(netlink.ParseAddr(vip))(t)))
-			}
+			addMacvlan(t, "vrrp.51", "00:00:5e:00:01:33", "10.0.0.200/24", "fe80::1/64")
 			startFakeKeepalived(t, "vrrp_instance web {\n interface eth0\n virtual_router_id 51\n use_vmac\n"+
 				" virtual_ipaddress { 10.0.0.200/24 }\n virtual_ipaddress_excluded { fe80::1/64 }\n}\n")
 			code, stdout, stderr := quorate(t, "check", configure(t, t.TempDir(), "vips: {web: {"+tc.group+"}}\n"))

@@ -21,6 +21,14 @@ func importTexts(t *testing.T, election config.Election, texts ...string) ([]fsm
 // importConfig is like importTexts, but returns the whole configuration.
 func importConfig(t *testing.T, election config.Election, texts ...string) (*config.Config, string) {
 	t.Helper()
+	return importWithLinks(t, nil, election, texts...)
+}
+
+// importWithLinks is like importConfig on a host with the given interfaces.
+func importWithLinks(t *testing.T, host []config.Link, election config.Election,
+	texts ...string,
+) (*config.Config, string) {
+	t.Helper()
 	fsys := fstest.MapFS{}
 	var sources []Source
 	for i, text := range texts {
@@ -29,6 +37,7 @@ func importConfig(t *testing.T, election config.Election, texts ...string) (*con
 		sources = append(sources, Source{Node: node, Path: node + ".conf"})
 	}
 	opt := Options{Election: election, Cluster: "prod", Peers: peers("10.9.9.1", "10.9.9.2", "10.9.9.3")}
+	opt.Links = host
 	res := must.Get(Import(fsys, sources, opt))(t)
 	return must.Get(config.Parse("imported.yaml", res.YAML))(t), unwrapped(t, &res.Report)
 }

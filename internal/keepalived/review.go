@@ -65,7 +65,7 @@ func (t *translation) reviewWeights(doc fsm.Document) {
 }
 
 // reviewPrefixes offers the routes that keepalived's VIPs provided on this host, and quorate's do not. The
-// import does not write them, because its output must not depend on the host.
+// import does not write them, because the other hosts may not need them.
 func (t *translation) reviewPrefixes(doc fsm.Document) {
 	byName := t.groupsByName()
 	for _, w := range config.WiderPrefixes(doc, t.Links) {

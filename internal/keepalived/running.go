@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/unitfile"
 )
 
@@ -35,16 +36,19 @@ type Link struct {
 	VIPs   []netip.Addr // all VIPs of the instance that the interface belongs to
 }
 
-// RunningLinks is like RunningAddresses for the interfaces that the processes create, by name.
-func RunningLinks() map[string]Link {
+// RunningLinks returns, by name, those of the host's interfaces that the processes of RunningAddresses
+// have created.
+func RunningLinks(host []config.Link) map[string]Link {
 	links := map[string]Link{}
 	forEachProcess("/proc", func(root fs.FS, args []string) {
 		if slices.ContainsFunc(args, withoutVRRP.MatchString) {
 			return
 		}
 		source, configID := sourceFor(args)
-		for name, l := range readAlone(root, source, configID).virtualLinks {
-			links[name] = Link{Parent: l.parent, VIPs: l.owner.addresses()}
+		for _, l := range readAlone(root, source, configID, host...).virtualLinks {
+			if l.nameOnHost != "" {
+				links[l.nameOnHost] = Link{Parent: l.parent, VIPs: l.owner.addresses()}
+			}
 		}
 	})
 	return links

@@ -1,6 +1,7 @@
 package keepalived
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/quorate/quorate/fsm"
@@ -20,7 +21,7 @@ func (n *node) replaceVirtualLinks(all []*statement) {
 		in.replaceInstanceLink()
 		in.replaceVIPLinks(in.vips)
 		in.replaceVIPLinks(in.excluded)
-		n.replaceTrackedLinks(in.tracks)
+		n.replaceTrackedLinks(in.tracks, in)
 		in.reportLinksOfLostEntries()
 		for i := range in.routes {
 			in.replaceRouteLink(&in.routes[i])
@@ -28,7 +29,7 @@ func (n *node) replaceVirtualLinks(all []*statement) {
 		in.replaceRuleLinks()
 	}
 	for _, g := range n.syncGroups {
-		n.replaceTrackedLinks(g.tracks)
+		n.replaceTrackedLinks(g.tracks, nil)
 	}
 	for _, s := range all {
 		if slices.Contains([]string{"static_ipaddress", "static_routes", "static_rules"}, s.keyword()) {
@@ -37,9 +38,18 @@ func (n *node) replaceVirtualLinks(all []*statement) {
 	}
 }
 
+// replaceInstanceLink changes the instance's interface only if the host shows that keepalived created it,
+// because a wrong guess would move the VIPs to another LAN.
 func (in *instance) replaceInstanceLink() {
-	if l := in.virtualLinks[in.iface]; l != nil {
-		in.report(in.byKeyword["interface"], Changed, msgLinkGone+"; imported as %s", in.iface, l.parent)
+	stmt := cmp.Or(in.byKeyword["interface"], in.stmt)
+	switch l := in.virtualLinks[in.iface]; {
+	case l == nil || l.isNameTaken:
+	case l.isInDoubt:
+		in.report(stmt, Decision, "%s is also the name of the interface that keepalived creates for instance %s; "+
+			"imported unchanged; keep this if you created %[1]s yourself, or else replace it with %[3]s, because "+
+			"keepalived deletes its interfaces when it stops", in.iface, l.owner.name, l.parent)
+	default:
+		in.report(stmt, Changed, msgLinkGone+"; imported as %s", in.iface, l.parent)
 		in.iface = l.parent
 	}
 }
@@ -47,7 +57,7 @@ func (in *instance) replaceInstanceLink() {
 func (in *instance) replaceVIPLinks(vips []vip) {
 	for i := range vips {
 		spec := &vips[i].spec
-		l := in.virtualLinks[spec.Interface]
+		l := in.linkNamed(spec.Interface, in)
 		if l == nil {
 			continue
 		}
@@ -63,9 +73,9 @@ func (in *instance) replaceVIPLinks(vips []vip) {
 }
 
 // replaceTrackedLinks needs no finding, because a virtual interface has the carrier of its parent.
-func (n *node) replaceTrackedLinks(tracks []trackRef) {
+func (n *node) replaceTrackedLinks(tracks []trackRef, user *instance) {
 	for i, u := range tracks {
-		if l := n.virtualLinks[u.name]; l != nil && u.kind == "track_interface" {
+		if l := n.linkNamed(u.name, user); l != nil && u.kind == "track_interface" {
 			tracks[i].name = l.parent
 		}
 	}
@@ -77,7 +87,7 @@ func (n *node) replaceTrackedLinks(tracks []trackRef) {
 func (in *instance) replaceRouteLink(r *sourced[fsm.Route]) {
 	route := &r.item
 	name := route.Interface
-	l := in.virtualLinks[name]
+	l := in.linkNamed(name, in)
 	if l == nil {
 		return
 	}
@@ -108,7 +118,7 @@ func (in *instance) replaceRuleLinks() {
 	var kept []sourced[fsm.Rule]
 	for _, r := range in.rules {
 		name := r.item.Interface
-		switch l := in.virtualLinks[name]; {
+		switch l := in.linkNamed(name, in); {
 		case l == nil:
 		case l.isVMAC:
 			in.report(r.stmt, Lost, msgLinkGone+", and the name of quorate's interface, %s, depends on the host; match "+
@@ -144,7 +154,7 @@ func (in *instance) reportLinksOfLostEntries() {
 func (n *node) reportLinksIn(entries []*statement) {
 	for _, e := range entries {
 		for i, name := range e.words[1:] {
-			l := n.virtualLinks[name]
+			l := n.linkNamed(name, nil)
 			if l != nil && slices.Contains([]string{"dev", "iif", "oif"}, e.words[i]) {
 				n.report(e, Lost, msgLinkGone+", so do not copy that name; its parent is %s", name, l.parent)
 			}

@@ -3,8 +3,10 @@ package keepalived
 import (
 	"cmp"
 	"fmt"
+	"net"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/quorate/quorate/internal/config/values"
 )
@@ -15,8 +17,14 @@ import (
 type virtualLink struct {
 	parent string
 	owner  *instance
-	isVMAC bool  // created for the instance's use_vmac, which the import turns into vmac: true
-	vips   []vip // the owner's VIPs on the interface
+	isVMAC bool   // created for the instance's use_vmac, which the import turns into vmac: true
+	vips   []vip  // the owner's VIPs on the interface
+	mac    string // empty for an ipvlan
+
+	// The remaining fields are set by identifyVirtualLinks.
+	nameOnHost  string // empty if the host does not have the interface
+	isNameTaken bool   // the host has another kind of interface with this name
+	isInDoubt   bool   // an instance runs on an interface with this name, which may be the user's own
 }
 
 // maxLinkDepth limits how many stacked interfaces are followed, because a file can describe a cycle.
@@ -32,9 +40,10 @@ func (n *node) findVirtualLinks() {
 	for _, in := range n.instances {
 		in.addVirtualLinks(names)
 	}
+	n.identifyVirtualLinks()
 	for _, l := range n.virtualLinks {
 		for range maxLinkDepth {
-			if below := n.virtualLinks[l.parent]; below != nil {
+			if below := n.linkNamed(l.parent, nil); below != nil {
 				l.parent = below.parent
 			}
 		}
@@ -62,6 +71,37 @@ func (in *instance) configuredLinkName() string {
 	return ""
 }
 
+// virtualMAC returns the MAC address of the instance's macvlans for an address family. use_vmac can
+// give another address, or its first five bytes, which keepalived completes with the virtual router ID.
+func (in *instance) virtualMAC(isIPv6 bool) string {
+	if s := in.byKeyword["use_vmac"]; s != nil {
+		for _, word := range s.words[1:] {
+			if mac, ok := parseMAC(word, in.ID); ok {
+				return mac.String()
+			}
+		}
+	}
+	if isIPv6 {
+		return net.HardwareAddr{0, 0, 0x5e, 0, 2, in.ID}.String()
+	}
+	return net.HardwareAddr{0, 0, 0x5e, 0, 1, in.ID}.String()
+}
+
+// parseMAC parses five or six hexadecimal bytes that are separated by colons. The sixth defaults to last.
+func parseMAC(word string, last byte) (mac net.HardwareAddr, ok bool) {
+	for part := range strings.SplitSeq(strings.TrimSuffix(word, ":"), ":") {
+		b, err := strconv.ParseUint(part, 16, 8)
+		if err != nil {
+			return nil, false
+		}
+		mac = append(mac, byte(b))
+	}
+	if len(mac) == 5 {
+		mac = append(mac, last)
+	}
+	return mac, len(mac) == 6
+}
+
 // addVirtualLinks adds the instance's own interface, and then those for its VIPs with use_vmac or
 // use_vmac_addr. keepalived creates one for each parent and address family.
 func (in *instance) addVirtualLinks(names linkNamer) {
@@ -81,6 +121,9 @@ func (in *instance) addVirtualLinks(names linkNamer) {
 			ownName = names.generate(prefix, in.ID, own.isIPv6)
 		}
 		links[own] = &virtualLink{parent: in.iface, owner: in, isVMAC: s.keyword() == "use_vmac"}
+		if links[own].isVMAC {
+			links[own].mac = in.virtualMAC(own.isIPv6)
+		}
 		in.virtualLinks[ownName] = links[own]
 	}
 	coversAll := in.stmt.contains("use_vmac_addr")
@@ -91,7 +134,7 @@ func (in *instance) addVirtualLinks(names linkNamer) {
 		}
 		needsLink := slices.Contains(v.stmt.words, "use_vmac") || coversAll && at != own
 		if needsLink && links[at] == nil {
-			links[at] = &virtualLink{parent: at.parent, owner: in}
+			links[at] = &virtualLink{parent: at.parent, owner: in, mac: in.virtualMAC(at.isIPv6)}
 			name := names.generate(cmp.Or(in.global.vmacAddrPrefix, prefix), in.ID, at.isIPv6)
 			in.virtualLinks[name] = links[at]
 		}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/util/humanize"
 )
@@ -90,6 +91,16 @@ func TestLinkNames(t *testing.T) {
 	}
 }
 
+// describeLinks lists the settings of g that can name an interface.
+func describeLinks(g fsm.Group) string {
+	text := g.Interface + humanize.Prefixed("; route ", humanize.Join(humanize.Strings(g.Routes))) +
+		humanize.Prefixed("; rule ", humanize.Join(humanize.Strings(g.Rules)))
+	for _, track := range g.TrackInterfaces {
+		text += "; track " + track.Interface
+	}
+	return text
+}
+
 // TestVirtualLinksAreReplaced checks every place where a file can name one of keepalived's interfaces.
 func TestVirtualLinksAreReplaced(t *testing.T) {
 	wan := func(lines ...string) string {
@@ -135,18 +146,13 @@ func TestVirtualLinksAreReplaced(t *testing.T) {
 		"VIP of another instance": {router("L", "eth1", 52, "10.0.0.201/24 dev wan") + wan(),
 			"eth0", "without the MAC address of instance W"},
 		"interface of another instance": {router("L", "wan", 52, "10.0.0.201/24") + wan(),
-			"eth0", gone + "; imported as eth0"},
+			"wan", "keep this if you created wan yourself, or else replace it with eth0"},
 		"name without use_vmac": {lan(routes("192.0.2.0/24 dev vrrp.52")),
 			"eth1; route 192.0.2.0/24 dev vrrp.52; track vrrp.52", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			groups, report := importTexts(t, config.ElectRaft, tc.text)
-			g := groups[0]
-			got := g.Interface + humanize.Prefixed("; route ", humanize.Join(humanize.Strings(g.Routes))) +
-				humanize.Prefixed("; rule ", humanize.Join(humanize.Strings(g.Rules)))
-			for _, track := range g.TrackInterfaces {
-				got += "; track " + track.Interface
-			}
+			got := describeLinks(groups[0])
 			if got != tc.want {
 				t.Errorf("imported group = %s\nwant %s", got, tc.want)
 			}

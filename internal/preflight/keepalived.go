@@ -39,16 +39,14 @@ func (r *Result) linksAfterCutOver(cfg *config.Config, present []config.Link) ([
 // instance with a VIP of doc. The interfaces of other instances count as the host's own, because
 // keepalived may keep running those.
 func findKeepalivedLinks(doc fsm.Document, links []config.Link) (parents map[string]string) {
-	running := sync.OnceValue(keepalived.RunningLinks) // reads the name of every process
+	if !slices.ContainsFunc(links, func(l config.Link) bool { return l.MacvlanParent != "" || l.IPVLANParent != "" }) {
+		return nil // RunningLinks reads the name of every process
+	}
 	isVIP := slicesx.Set(doc.Addrs())
 	parents = map[string]string{}
-	for _, l := range links {
-		if l.MacvlanParent == "" && !l.IsIPVLAN {
-			continue
-		}
-		created := running()[l.Name]
+	for name, created := range keepalived.RunningLinks(links) {
 		if slices.ContainsFunc(created.VIPs, func(a netip.Addr) bool { return isVIP[a] }) {
-			parents[l.Name] = created.Parent
+			parents[name] = created.Parent
 		}
 	}
 	return parents

@@ -115,13 +115,17 @@ func listLinks() ([]config.Link, error) {
 			continue
 		}
 		link := config.Link{Name: a.Name, AltNames: a.AltNames, Loopback: a.Flags&net.FlagLoopback != 0}
-		if l.Type() == "macvlan" || l.Type() == "macvtap" {
-			link.MacvlanParent = "?"
-			if parent := names[a.ParentIndex]; parent != "" && a.NetNsID < 0 {
-				link.MacvlanParent = parent
-			}
+		parent := "?"
+		if name := names[a.ParentIndex]; name != "" && a.NetNsID < 0 {
+			parent = name
 		}
-		link.IsIPVLAN = l.Type() == "ipvlan"
+		switch l.Type() {
+		case "macvlan", "macvtap":
+			link.MacvlanParent = parent
+		case "ipvlan":
+			link.IPVLANParent = parent
+		}
+		link.MAC = a.HardwareAddr.String()
 		link.AnswersARP = link.Loopback && kernel.RepliesToLoopbackARP()
 		link.Addresses = addrs[a.Index]
 		out = append(out, link)
