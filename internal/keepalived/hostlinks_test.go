@@ -1,6 +1,7 @@
 package keepalived
 
 import (
+	"net/netip"
 	"strings"
 	"testing"
 
@@ -73,6 +74,38 @@ func TestInstanceStaysOnItsLAN(t *testing.T) {
 		if strings.Contains(report, "interface eth1:") != (tc.report != "") || !strings.Contains(report, tc.report) {
 			t.Errorf("%s: want a finding about eth1 with %q (empty means none), but the report is:\n%s",
 				name, tc.report, report)
+		}
+	}
+}
+
+// TestRouteNamesParentWithSubnet checks that a route names the parent wherever that is known to work.
+// Without an interface, the next hop is ambiguous beside the macvlan of an instance that stays in keepalived.
+func TestRouteNamesParentWithSubnet(t *testing.T) {
+	const route = "eth0; route 0.0.0.0/0 via 10.0.0.9"
+	for name, tc := range map[string]struct {
+		address, line string // on eth0, and in the instance
+		wantParent    bool
+	}{
+		"host has the subnet":     {"10.0.0.1/24", "", true},
+		"host has another subnet": {"10.7.0.1/24", "", false},
+		"host has only a VIP":     {"10.0.0.201/24", "", false},
+		"source in the subnet":    {"10.7.0.1/24", "mcast_src_ip 10.0.0.1", true},
+		"peer in the subnet":      {"10.7.0.1/24", block("unicast_peer", "10.0.0.2"), true},
+		"peer in another subnet":  {"10.7.0.1/24", block("unicast_peer", "10.7.0.2"), false},
+	} {
+		host := []config.Link{{Name: "eth0", Addresses: []config.LinkAddress{{Prefix: netip.MustParsePrefix(tc.address)}}}}
+		text := router("A", "eth0", 51, "10.0.0.200/24", "use_vmac wan", tc.line,
+			block("virtual_routes", "default via 10.0.0.9 dev wan")) + router("B", "eth0", 52, "10.0.0.201/24")
+		want, wantReport := route, "if eth0 has its own address in 10.0.0.0/24, add interface: eth0"
+		if tc.wantParent {
+			want, wantReport = route+" dev eth0", "imported with interface: eth0"
+		}
+		cfg, report := importWithLinks(t, host, config.ElectRaft, text)
+		if got := describeLinks(cfg.Document.Groups[0]); got != want {
+			t.Errorf("%s: imported group = %s, want %s", name, got, want)
+		}
+		if !strings.Contains(report, wantReport) {
+			t.Errorf("%s: the import report lacks %q:\n%s", name, wantReport, report)
 		}
 	}
 }

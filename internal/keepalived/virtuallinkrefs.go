@@ -2,9 +2,11 @@ package keepalived
 
 import (
 	"cmp"
+	"net/netip"
 	"slices"
 
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
@@ -17,6 +19,12 @@ const msgLinkGone = "%s exists only while keepalived runs"
 // replaceVirtualLinks makes the node's instances and sync groups name the parents of keepalived's
 // interfaces. all holds the top-level statements of the file.
 func (n *node) replaceVirtualLinks(all []*statement) {
+	n.isVIP = map[netip.Addr]bool{}
+	for _, in := range n.instances {
+		for _, a := range in.addresses() {
+			n.isVIP[a] = true
+		}
+	}
 	for _, in := range n.instances {
 		in.replaceInstanceLink()
 		in.replaceVIPLinks(in.vips)
@@ -81,9 +89,9 @@ func (n *node) replaceTrackedLinks(tracks []trackRef, user *instance) {
 	}
 }
 
-// replaceRouteLink moves a route to the parent interface. A route whose next hop is in the subnet of a
-// VIP with the virtual MAC address gets no interface instead. If the host has no address in that subnet,
-// only quorate's own virtual MAC interface leads to the next hop, and the daemon then selects it.
+// replaceRouteLink moves a route to the parent interface. That fails if only a VIP with the virtual MAC
+// address provides the subnet of the next hop. Unless the parent is known to have the subnet too, such a
+// route gets no interface, so that the daemon can select its own virtual MAC interface.
 func (in *instance) replaceRouteLink(r *sourced[fsm.Route]) {
 	route := &r.item
 	name := route.Interface
@@ -96,10 +104,13 @@ func (in *instance) replaceRouteLink(r *sourced[fsm.Route]) {
 	source, hasGatewaySubnet := slicesx.Find(l.vips, func(v vip) bool {
 		return v.Contains(route.Via) && !v.spec.NoPrefixRoute
 	})
-	if hasGatewaySubnet && l.isVMAC && l.owner == in && !route.Via.IsLinkLocalUnicast() {
+	mayNeedVMAC := hasGatewaySubnet && l.isVMAC && l.owner == in && !route.Via.IsLinkLocalUnicast()
+	if mayNeedVMAC && !in.hasOwnAddressFor(route.Via, source.Prefix) {
 		route.Interface = ""
 		route.OnLink = false
-		result = "imported without an interface, so the next hop selects one"
+		result = "imported without an interface, so the next hop selects one; if " + l.parent + " has its own " +
+			"address in " + source.Masked().String() + ", add interface: " + l.parent + ", or the group cannot " +
+			"start while another interface, such as one of keepalived's, has an address there too"
 	}
 	if !hasGatewaySubnet && len(l.vips) > 0 {
 		source = l.vips[0]
@@ -110,6 +121,17 @@ func (in *instance) replaceRouteLink(r *sourced[fsm.Route]) {
 			" if it must use the VIP"
 	}
 	in.report(r.stmt, Changed, msgLinkGone+"; %s", name, result)
+}
+
+// hasOwnAddressFor reports whether the instance's interface is known to reach a next hop in subnet without
+// a VIP. The host's addresses can show that, and so can the addresses that the adverts use.
+func (in *instance) hasOwnAddressFor(nextHop netip.Addr, subnet netip.Prefix) bool {
+	link, _ := in.hostLink(in.iface)
+	hostShowsSubnet := slices.ContainsFunc(link.Addresses, func(a config.LinkAddress) bool {
+		return a.Prefix.Contains(nextHop) && !in.isVIP[a.Prefix.Addr()]
+	})
+	hasPeerInSubnet := slices.ContainsFunc(in.Unicast, func(p fsm.UnicastPeer) bool { return subnet.Contains(p.Addr) })
+	return hostShowsSubnet || subnet.Contains(in.source) || hasPeerInSubnet
 }
 
 // replaceRuleLinks drops the rules for a virtual MAC interface. Traffic for that MAC address arrives on an
