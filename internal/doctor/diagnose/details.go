@@ -21,8 +21,9 @@ const (
 	// WitnessDiskAdvice is the same advice for a shared witness, which has no data_dir.
 	WitnessDiskAdvice = "free up space on the disk of the witness, or repair that disk"
 	// roleAdvice follows the repair of a standby whose health check may select a role; see maySelectRole.
-	roleAdvice = "a health check has not passed there since quorate started: if it is meant to fail on a standby, " +
-		"set selects_role"
+	// It names owner_only too, because selects_role would keep a service that a hook starts from failing over.
+	roleAdvice = "The check has never passed there. If it follows a role that another tool assigns, such as a database's " +
+		"primary, set selects_role; if a hook starts the service on the owner, set owner_only"
 	// maxDetails limits the different causes that one note names.
 	maxDetails = 3
 )

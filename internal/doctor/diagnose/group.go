@@ -250,7 +250,7 @@ func healthCheckFindings(
 		message := fmt.Sprintf("failing on %s: %s", s.Node, strings.Join(v.FailingReasons, "; "))
 		f := newFinding(finding.Check, severity, message, cmp.Or(repairAdvice(v.FailingCode, s.Node, v.Announce != ""), advice))
 		if maySelectRole(s, v) {
-			f.Advice += "; " + roleAdvice
+			f.Advice += ". " + roleAdvice
 		}
 		f.scope.failing = v.FailingCode
 		out = append(out, f.about(s.Node).formerly(finding.Group))

@@ -80,7 +80,7 @@ func unfitFinding(s nodestatus.Status, m nodestatus.MemberStatus, reason string)
 	failing := cmp.Or(details.FailingCode, nodestatus.Code(reason))
 	message := fmt.Sprintf("node %s is ineligible to take over %s: %s", m.Name, list, reason)
 	advice := repairAdvice(failing, m.Name, findGroup(s, groups[0]).Announce != "")
-	advice += humanize.Prefixed("; ", details.Advice)
+	advice += humanize.Prefixed(". ", details.Advice)
 	f := newFinding(finding.Unfit, finding.Warning, message+humanize.Parenthesize(details.Message),
 		cmp.Or(advice, "run `quorate status` on "+m.Name+" for details"))
 	f.scope.failing = failing

@@ -177,9 +177,11 @@ vips: {web: {addresses: [10.0.0.200/24], checks: [svc]}}
 			c.run(observationPeriod)
 			for _, h := range c.hosts {
 				findings := diagnose.Findings(h.statusWithReports())
-				namesKey := func(f diagnose.Finding) bool { return strings.Contains(f.Advice, "selects_role") }
+				namesKey := func(f diagnose.Finding) bool {
+					return strings.Contains(f.Advice, "selects_role") && strings.Contains(f.Advice, "owner_only")
+				}
 				if got := len(findings) > 0 && namesKey(findings[0]); got != step.want {
-					c.fail("the health check %s: the first advice on %s names selects_role: %t, want %t; findings: %+v",
+					c.fail("the health check %s: the first advice on %s names selects_role and owner_only: %t, want %t; findings: %+v",
 						step.name, h.name(), got, step.want, findings)
 				}
 			}
