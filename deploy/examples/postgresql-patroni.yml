@@ -1,5 +1,5 @@
 # /etc/patroni/config.yml on n1 and n2 of postgresql.yaml. Set name and both connect_address values
-# for each host.
+# for each host. name must equal the host's node in postgresql.yaml.
 scope: main
 name: n1
 # Use version 2 of the etcd API. With "etcd3:", Patroni 3.0.2 (Debian 12) takes the leader key from
@@ -13,7 +13,7 @@ restapi:
 bootstrap:
   dcs:
     ttl: 30
-    loop_wait: 5                    # see the health check primary in postgresql.yaml
+    loop_wait: 10
     retry_timeout: 10
     failsafe_mode: true             # without etcd, stay primary while the other member is reachable
     postgresql:

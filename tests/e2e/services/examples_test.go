@@ -148,6 +148,7 @@ func imitatePatroni(t *testing.T, h *host) {
 		h.run(t, "sed -i /^postgres:/d /etc/passwd")
 		return
 	}
+	h.installRoleScript(t)
 	h.run(t, "id postgres || useradd --system --user-group postgres")
 	h.start(t, "postgres", asPostgres+"sleep 1d")
 	h.run(t, "install -d -o postgres -m 700 "+dataDir)

@@ -1,12 +1,10 @@
 package services
 
 import (
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"os"
 	"regexp"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -20,7 +18,7 @@ import (
 // that it does, and that the tolerance never lets the VIP lead to the wrong server.
 
 // roleCheckDetection exceeds the detection time of the health check primary.
-const roleCheckDetection = 14 * time.Second
+const roleCheckDetection = 5 * time.Second
 
 func TestPostgreSQLWithSilentPatroni(t *testing.T) {
 	s := newDatabaseSite(t)
@@ -29,6 +27,7 @@ func TestPostgreSQLWithSilentPatroni(t *testing.T) {
 	d.testSilentPatroni(t)
 	d.testSlowChecks(t)
 	d.testLossOfEtcdAndPatroni(t)
+	d.testHungMainLoop(t)
 	d.failAfterSwitchover(t, "the host is isolated", func(h *host) { must.Do(t, h.Isolate()) })
 }
 
@@ -39,6 +38,8 @@ func TestPostgreSQLInSandbox(t *testing.T) {
 	d.testSilentPatroni(t)
 	d.testSlowChecks(t)
 	d.testHiddenDataDir(t)
+	d.testWrongDataDirOnReplica(t)
+	d.testStallBeforePromotion(t)
 	d.failAfterSwitchover(t, "Patroni and PostgreSQL are killed", func(h *host) {
 		h.signal(t, "patroni", "KILL")
 		h.run(t, killPostgreSQL)
@@ -76,45 +77,49 @@ func (d *database) testSilentPatroni(t *testing.T) {
 		primary.signal(t, "patroni", "TERM")
 		time.Sleep(silence)
 		primary.start(t, "patroni", startPatroni)
-		time.Sleep(roleCheckDetection - silence)
+		time.Sleep(roleCheckDetection)
 		primary.run(t, patronictl+"resume --wait")
 	})
 	d.wantNoOutage(t, "Patroni stalls for 8 s", func(primary *host) {
 		primary.signal(t, "patroni", "STOP")
 		time.Sleep(silence)
 		primary.signal(t, "patroni", "CONT")
-		time.Sleep(roleCheckDetection - silence)
+		time.Sleep(roleCheckDetection)
 	})
 }
 
-// slowGrep replaces grep, which the health check writable runs. If slowRunRequest exists, one run
-// removes that file and hangs.
-const (
-	slowRunRequest = "/run/postgresql/slow"
-	slowGrep       = `#!/bin/sh
-if [ "$QUORATE_CHECK" = writable ] && [ -e ` + slowRunRequest + ` ]; then
-	rm ` + slowRunRequest + `
-	sleep 10
+// interceptOnce calls do, and waits until the program at path has been called while the shell
+// condition holds. That one call first runs the shell commands in action.
+func (h *host) interceptOnce(t *testing.T, path, condition, action string, do func()) {
+	t.Helper()
+	const request = "/run/postgresql/intercept"
+	h.writeFile(t, path+".new", fmt.Sprintf(`#!/bin/sh
+if %s && [ -e %s ]; then
+	rm %[2]s
+	%s
 fi
-exec /usr/bin/grep.real "$@"
-`
-)
+exec %s.real "$@"
+`, condition, request, action, path))
+	h.run(t, fmt.Sprintf("cp %s %[1]s.real && chmod 755 %[1]s.new && mv %[1]s.new %[1]s", path))
+	h.run(t, asPostgres+"touch "+request)
+	do()
+	h.runUntilOK(t, "test ! -e "+request)
+	h.run(t, fmt.Sprintf("cp %s.real %[1]s.new && mv %[1]s.new %[1]s", path))
+}
 
 func (d *database) testSlowChecks(t *testing.T) {
-	d.wantNoOutage(t, "one run of the health check writable hangs", func(primary *host) {
-		primary.writeFile(t, "/usr/bin/grep.slow", slowGrep)
-		primary.run(t, "cd /usr/bin && cp grep grep.real && chmod 755 grep.slow && mv grep.slow grep")
-		primary.run(t, asPostgres+"touch "+slowRunRequest)
-		primary.runUntilOK(t, "test ! -e "+slowRunRequest)
-		time.Sleep(3 * time.Second)
-		primary.run(t, "mv /usr/bin/grep.real /usr/bin/grep")
-	})
+	for _, c := range []struct{ check, program string }{{"writable", "/usr/bin/grep"}, {"primary", "/usr/bin/curl"}} {
+		d.wantNoOutage(t, "one run of the health check "+c.check+" hangs", func(primary *host) {
+			primary.interceptOnce(t, c.program, `[ "$QUORATE_CHECK" = `+c.check+` ]`, "sleep 10", func() {})
+			time.Sleep(roleCheckDetection)
+		})
+	}
 	d.wantNoOutage(t, "Patroni answers in 0.9 s", func(primary *host) {
 		delayed := primary.delayPatroni(t, 900*time.Millisecond)
-		time.Sleep(roleCheckDetection + 2*time.Second)
+		time.Sleep(3 * roleCheckDetection)
 		primary.run(t, "nft delete table ip slow")
-		if n := delayed.Load(); n < 12 {
-			t.Errorf("%d runs of the health check primary were delayed, want more than its fall of 11", n)
+		if n := delayed.Load(); n < 5 {
+			t.Errorf("%d runs of the health check primary were delayed, want more than twice its fall of 2", n)
 		}
 	})
 }
@@ -161,6 +166,87 @@ func (d *database) testHiddenDataDir(t *testing.T) {
 	})
 }
 
+// testWrongDataDirOnReplica checks that the replica reports a wrong data directory. Its role checks
+// fail anyway, so the mistake would otherwise show only when the next switchover leaves the VIP down.
+func (d *database) testWrongDataDirOnReplica(t *testing.T) {
+	replica := d.otherServer(d.writes.servedByOwner(t, d.site))
+	replica.run(t, "sed -i 's|^data_dir=.*|data_dir=/var/lib/postgresql|' "+roleScript)
+	var status string
+	defer func() { t.Logf("the replica's status with a wrong data directory:\n%s", status) }()
+	until(t, "the replica's status warns about its data directory", func() bool {
+		status, _ = replica.Run("quorate status") // exits with an error if there is a warning
+		return strings.HasPrefix(status, "WARNING") && strings.Contains(status, "check postgres") &&
+			strings.Contains(status, "data_dir")
+	})
+	replica.installRoleScript(t)
+}
+
+// testStallBeforePromotion stalls Patroni after it has taken the leader key, and before it promotes
+// PostgreSQL. Only the health check writable then keeps the VIP away from the read-only server.
+func (d *database) testStallBeforePromotion(t *testing.T) {
+	d.failover(t, "Patroni stalls for 8 s before the promotion", func(owner, other *host) {
+		other.interceptOnce(t, "/usr/lib/postgresql/15/bin/pg_ctl", `[ "$1" = promote ]`,
+			"kill -STOP $PPID; sleep 8; kill -CONT $PPID", func() { switchOver(t, owner, other) })
+	})
+}
+
+// blockConfig takes a file lease on Patroni's configuration, which blocks other processes in open.
+const blockConfig = `import fcntl, os, signal
+signal.signal(signal.SIGIO, signal.SIG_IGN)
+fcntl.fcntl(os.open("/etc/patroni/config.yml", os.O_RDWR), fcntl.F_SETLEASE, fcntl.F_WRLCK)
+print("blocked", flush=True)
+signal.pause()
+`
+
+// testHungMainLoop kills a Patroni that still answers, but no longer renews its leader key. A
+// replica is promoted as soon as the key has expired and that Patroni is silent.
+func (d *database) testHungMainLoop(t *testing.T) {
+	for _, leftOnKey := range []time.Duration{6 * time.Second, 500 * time.Millisecond} {
+		var hung *host
+		what := fmt.Sprintf("Patroni's main loop hangs, and Patroni is killed %v before its key expires", leftOnKey)
+		d.failover(t, what, func(owner, _ *host) {
+			hung = owner
+			expiry := owner.hangMainLoop(t)
+			time.Sleep(time.Until(expiry) - leftOnKey)
+			owner.signal(t, "patroni", "KILL")
+		})
+		hung.signal(t, "block", "KILL")
+		hung.start(t, "patroni", startPatroni)
+	}
+}
+
+// hangMainLoop blocks Patroni's main loop in a reload, and waits until Patroni has missed a renewal
+// of its leader key. It returns the time at which the key expires.
+func (h *host) hangMainLoop(t *testing.T) time.Time {
+	t.Helper()
+	h.writeFile(t, "/run/block.py", blockConfig)
+	h.run(t, "rm -f /run/log/block")
+	h.start(t, "block", "/usr/bin/python3 /run/block.py")
+	h.runUntilOK(t, "grep -q blocked /run/log/block")
+	h.awaitKeyRenewal(t)
+	expiry := time.Now().Add(patroniSetting(t, "ttl"))
+	renewals := h.keyRenewals(t)
+	h.run(t, "kill -HUP $(cat /run/patroni.main)")
+	time.Sleep(patroniSetting(t, "loop_wait") + 5*time.Second)
+	if h.keyRenewals(t) != renewals {
+		t.Fatal("Patroni renewed its leader key, want its main loop to hang")
+	}
+	h.run(t, "curl -sf --noproxy '*' http://127.0.0.1:8008/primary")
+	return expiry
+}
+
+// keyRenewals returns how often Patroni has logged a renewal of its leader key.
+func (h *host) keyRenewals(t *testing.T) int {
+	t.Helper()
+	return strings.Count(h.run(t, "cat /run/log/patroni"), "leader with the lock")
+}
+
+func (h *host) awaitKeyRenewal(t *testing.T) {
+	t.Helper()
+	before := h.keyRenewals(t)
+	until(t, "Patroni renews its leader key", func() bool { return h.keyRenewals(t) > before })
+}
+
 // testLossOfEtcdAndPatroni kills Patroni at the worst moment: it has lost etcd, and is just about to
 // give up retrying. Its leader key is then at its oldest, and PostgreSQL keeps running.
 func (d *database) testLossOfEtcdAndPatroni(t *testing.T) {
@@ -168,9 +254,7 @@ func (d *database) testLossOfEtcdAndPatroni(t *testing.T) {
 	var dead *host
 	d.failover(t, "Patroni loses etcd, and is then killed", func(owner, _ *host) {
 		dead = owner
-		const countRenewals = "grep -c 'leader with the lock' /run/log/patroni"
-		renewals := owner.run(t, countRenewals)
-		until(t, "Patroni renews its leader key", func() bool { return owner.run(t, countRenewals) != renewals })
+		owner.awaitKeyRenewal(t)
 		owner.run(t, `nft 'add table ip etcd; add chain ip etcd out { type filter hook output priority 0; }; `+
 			`add rule ip etcd out tcp dport 2379 drop'`)
 		time.Sleep(untilGivingUp - time.Second)
@@ -191,40 +275,15 @@ func patroniSetting(t *testing.T, key string) time.Duration {
 	return must.Get(time.ParseDuration(string(match[1]) + "s"))(t)
 }
 
-// failAfterSwitchover injects a fault into the new primary while the health check primary still
-// counts as passing on the old one, which is now a replica. The VIP must stay away from that replica
-// until Patroni promotes it again.
+// failAfterSwitchover injects a fault into the new primary as soon as the old one is its replica.
+// The VIP must stay away from that replica until Patroni promotes it again.
 func (d *database) failAfterSwitchover(t *testing.T, what string, inject func(*host)) {
 	t.Helper()
-	const attempts = 3 // on a busy machine, the switchover can outlast the health check's tolerance
-	for range attempts {
-		var demoted *host
-		d.failover(t, "a switchover", func(owner, other *host) {
-			demoted = owner
-			switchOver(t, owner, other)
-		})
-		d.awaitReplication(t)
-		if failing := demoted.failingRoleChecks(t); slices.Contains(failing, "primary") {
-			t.Logf("%s already fails the role checks %q; repeating the switchover", demoted.Name, failing)
-			continue
-		}
-		d.failOverFrom(t, "just after a switchover, "+what, d.otherServer(demoted), func(owner, _ *host) { inject(owner) })
-		return
-	}
-	t.Fatalf("after %d switchovers, the health check primary always failed before the old primary was a replica", attempts)
-}
-
-// failingRoleChecks returns the role checks that fail on a standby.
-func (h *host) failingRoleChecks(t *testing.T) []string {
-	t.Helper()
-	out, _ := h.Run("quorate status --json") // a warning is not an error here
-	var status struct {
-		VIPs []struct {
-			OtherRole []string `json:"other_role"`
-		}
-	}
-	if err := json.Unmarshal([]byte(out), &status); err != nil || len(status.VIPs) != 1 {
-		t.Fatalf("quorate status --json on %s = %q (%v), want one group", h.Name, out, err)
-	}
-	return status.VIPs[0].OtherRole
+	var promoted *host
+	d.failover(t, "a switchover", func(owner, other *host) {
+		promoted = other
+		switchOver(t, owner, other)
+	})
+	d.awaitReplication(t)
+	d.failOverFrom(t, "just after a switchover, "+what, promoted, func(owner, _ *host) { inject(owner) })
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"os"
 	"os/exec"
 	"slices"
 	"strings"
@@ -53,6 +54,7 @@ type database struct {
 const (
 	patronictl     = "patronictl -c /etc/patroni/config.yml "
 	dataDir        = "/var/lib/postgresql/patroni"
+	roleScript     = "/usr/local/bin/postgresql-role"
 	killPostgreSQL = "kill -9 $(head -n 1 " + dataDir + "/postmaster.pid)"
 )
 
@@ -63,7 +65,17 @@ func newDatabaseSite(t *testing.T) *site {
 	if !*withPostgreSQL {
 		t.Skip("this test takes minutes; make services-test runs it")
 	}
-	return newSite(t, "postgresql.yaml", "patroni", "etcd", "nft", "/usr/lib/postgresql/15/bin/postgres")
+	s := newSite(t, "postgresql.yaml", "patroni", "etcd", "nft", "curl", "/usr/lib/postgresql/15/bin/postgres")
+	for _, h := range s.hosts[:2] {
+		h.installRoleScript(t)
+	}
+	return s
+}
+
+func (h *host) installRoleScript(t *testing.T) {
+	t.Helper()
+	h.writeFile(t, roleScript, string(must.Get(os.ReadFile(examples+"postgresql-role"))(t)))
+	h.run(t, "chmod 755 "+roleScript)
 }
 
 // startDatabase starts the example, with startQuorate for the daemons. The test fails if a write
