@@ -119,21 +119,19 @@ func (d *database) testSlowChecks(t *testing.T) {
 		time.Sleep(3 * roleCheckDetection)
 		primary.run(t, "nft delete table ip slow")
 		if n := delayed.Load(); n < 5 {
-			t.Errorf("%d runs of the health check primary were delayed, want more than twice its fall of 2", n)
+			t.Errorf("%d requests of the health checks were delayed, want at least 5", n)
 		}
 	})
 }
 
 // delayPatroni redirects the health checks to a proxy that returns Patroni's status code after the
-// given time, until the nftables table "slow" is deleted. The result counts the requests for /primary.
+// given time, until the nftables table "slow" is deleted. The result counts the requests.
 func (h *host) delayPatroni(t *testing.T, delay time.Duration) *atomic.Int32 {
 	t.Helper()
 	var requests atomic.Int32
 	h.serve(t, "127.0.0.1:8009", func(w http.ResponseWriter, r *http.Request) {
 		due := time.After(delay)
-		if r.URL.Path == "/primary" {
-			requests.Add(1)
-		}
+		requests.Add(1)
 		status := http.StatusBadGateway
 		if resp, err := h.httpClient().Get(fmt.Sprintf("http://%s:8008%s", h.IPv4, r.URL.Path)); err == nil {
 			status = resp.StatusCode

@@ -68,7 +68,11 @@ func TestPostgreSQLRoleIsLeader(t *testing.T) {
 		{"main loop hangs", says(`{"role": "master"}`), expiring, "about to expire"},
 		{"failsafe mode", says(`{"failsafe_mode_is_active": true}`), expiring, ""},
 		{"pause mode", says(`{"pause": true}`), expiring, ""},
-		{"demoted while holding the key", status(503), ours, "status 503"},
+		{"paused replica", func(w http.ResponseWriter, _ *http.Request) {
+			http.Error(w, `{"pause": true}`, http.StatusServiceUnavailable)
+		}, expiring, "about to expire"},
+		{"failover in pause mode", says(`{"pause": true}`), key(`"value":"n2","ttl":30`), "names 'n2'"},
+		{"replica without etcd", status(503), hangs, "status 503"},
 		{"Patroni hangs", hangs, ours, ""},
 		{"Patroni dies", dies, ours, ""},
 		{"old key", dies, expiring, "about to expire"},
