@@ -26,7 +26,8 @@ func TestServiceLANLosesAddress(t *testing.T) {
 	owner := s.hosts[0]
 	f := fault{cause: "eth1 has lost its own IPv4 address", fix: "give that interface on n1 an address"}
 
-	owner.shell("ip -4 address flush dev eth1")
+	// The daemon restores the VIP at once, so the default of ten rounds may not find the interface empty.
+	owner.shell("ip -4 -loops 0 address flush dev eth1")
 	if *update {
 		time.Sleep(settleTime)
 	}

@@ -147,7 +147,12 @@ func (s *site) start() {
 func (s *site) form() {
 	s.start()
 	s.awaitOK()
-	if n1 := s.hosts[0]; n1.status().VIPs[0].Owner != n1.Name {
+	n1 := s.hosts[0]
+	status := n1.status()
+	if len(status.VIPs) == 0 {
+		s.t.Fatalf("just after the cluster was healthy, n1 reports %+v and no group, want the group web", status.Findings)
+	}
+	if status.VIPs[0].Owner != n1.Name {
 		n1.mustRun("move", "web", n1.Name)
 		s.awaitOK()
 	}
