@@ -42,7 +42,7 @@ func VIPInterface(g fsm.Group, a netip.Addr, links []Link) string {
 
 // primaryName resolves an alternative name of an interface. It returns any other name unchanged.
 func primaryName(name string, links []Link) string {
-	if l, found := slicesx.Find(links, func(l Link) bool { return l.hasName(name) }); found {
+	if l, found := slicesx.Find(links, func(l Link) bool { return l.HasName(name) }); found {
 		return l.Name
 	}
 	return name
@@ -124,7 +124,7 @@ func (h *hostChecker) checkRoute(g fsm.Group, r fsm.Route) {
 					adviseHostMetric(r))
 				return
 			}
-			if !direct && l.hasName(iface) {
+			if !direct && l.HasName(iface) {
 				direct = !own.Via.IsValid() && own.To.Contains(r.Via)
 			}
 		}

@@ -51,7 +51,7 @@ func (m member) causeOf(o eligibility.Obstacle) string {
 }
 
 // checkErrors returns the errors of the health checks that fail on m, or "" if they are not known. Only
-// the error tells a replica from a primary whose role check gets no answer.
+// the error distinguishes a replica from a primary whose role check gets no answer.
 func (m member) checkErrors(v eligibility.Verdict) string {
 	failing, ok := slicesx.Find(v, func(o eligibility.Obstacle) bool { return o.FailsCheck })
 	if !ok {

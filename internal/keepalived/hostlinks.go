@@ -2,7 +2,6 @@ package keepalived
 
 import (
 	"cmp"
-	"slices"
 
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/util/slicesx"
@@ -43,7 +42,7 @@ func (n *node) linkNamed(name string, user *instance) *virtualLink {
 
 // hostLink returns the host's interface with the given name or alternative name.
 func (n *node) hostLink(name string) (config.Link, bool) {
-	return slicesx.Find(n.Links, func(h config.Link) bool { return h.Name == name || slices.Contains(h.AltNames, name) })
+	return slicesx.Find(n.Links, func(h config.Link) bool { return h.HasName(name) })
 }
 
 // resembles reports whether h has the type and the MAC address of l. It ignores the parent, because the

@@ -79,7 +79,7 @@ func TestInstanceStaysOnItsLAN(t *testing.T) {
 }
 
 // TestRouteNamesParentWithSubnet checks that a route names the parent wherever that is known to work.
-// Without an interface, the next hop is ambiguous beside the macvlan of an instance that stays in keepalived.
+// Without an interface, the next hop is ambiguous next to the macvlan of an instance that stays in keepalived.
 func TestRouteNamesParentWithSubnet(t *testing.T) {
 	const route = "eth0; route 0.0.0.0/0 via 10.0.0.9"
 	for name, tc := range map[string]struct {
