@@ -80,7 +80,7 @@ func (pl *plan) explainExclusion(a netip.Addr, member string) string {
 			"; remove the label, or set --ignore-exclude-lb (Helm value services.ignoreExcludeLB)"
 	case rejection != "":
 		return rejection
-	case !slices.Contains(placed.capable, member) && placed.allows(member, placed.iface):
+	case pl.isOnOtherLAN(a, member):
 		return pl.subnets.explainOtherLAN(member, placed.iface, a)
 	case !slices.Contains(placed.capable, member):
 		return "spec.interfaces of the node's L2Advertisement lacks " + placed.iface + ", which the other nodes use; " +

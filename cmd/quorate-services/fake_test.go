@@ -58,7 +58,7 @@ type fakeDaemon struct {
 
 	noLink     []string                 // nodes whose interface has no carrier
 	interfaces map[string]string        // the interface of each node, if it is not eth0
-	subnets    map[string]string        // the subnet on eth0 of each node that has an address there
+	subnets    map[string]string        // the subnets on eth0 of each node, separated by spaces
 	editStatus func(*nodestatus.Status) // changes each status, unless it is nil
 
 	votePriorities map[string]fsm.VotePriority
@@ -169,8 +169,8 @@ func (d *fakeDaemon) Subnets(ctx context.Context) (out []api.NodeSubnets, err er
 	st, err := d.Status(ctx)
 	for _, m := range st.Members {
 		reply := api.NodeSubnets{Node: m.Name}
-		if subnet := d.subnets[m.Name]; subnet != "" {
-			reply.Interfaces = map[string][]netip.Prefix{"eth0": {netip.MustParsePrefix(subnet)}}
+		if subnets := strings.Fields(d.subnets[m.Name]); len(subnets) > 0 {
+			reply.Interfaces = map[string][]netip.Prefix{"eth0": slicesx.Map(subnets, netip.MustParsePrefix)}
 		}
 		if m.Alive {
 			out = append(out, reply)

@@ -182,23 +182,34 @@ func (pl *plan) chooseInterface(g *group, c coverage) (capable []string) {
 
 const reasonInterfaceUnavailable = "InterfaceUnavailable"
 
-// warnLeftOut tells the Services of the VIP a which selected nodes cannot hold it because no single
-// choice of interface suits all nodes.
+// warnLeftOut warns the Services of the VIP a about selected nodes that cannot hold it: because no
+// single choice of interface suits all nodes, or because they seem to be on another LAN. The latter is
+// normal in a cluster with several racks, so it is reported only if it leaves the VIP without a standby.
 func (pl *plan) warnLeftOut(a netip.Addr) {
 	placed := pl.placements[a]
-	if len(placed.choices) < 2 || !slices.Contains(placed.choices, placed.iface) {
-		return
-	}
-	leftOut := slicesx.Filter(slicesx.Difference(pl.members, placed.capable), func(n string) bool {
-		return placed.selects(n) && !pl.excludedNodes[n]
-	})
-	if len(leftOut) == 0 {
+	isCandidate := func(n string) bool { return placed.selects(n) && !pl.excludedNodes[n] }
+	leftOut := slicesx.Filter(slicesx.Difference(pl.members, placed.capable), isCandidate)
+	remaining := slicesx.Filter(placed.capable, isCandidate)
+	var problem string
+	switch {
+	case len(remaining) == 1 && slices.ContainsFunc(leftOut, func(n string) bool { return pl.isOnOtherLAN(a, n) }):
+		problem = fmt.Sprintf("VIP %s has no standby, because only %s can hold it", a, pl.nodeName(remaining[0]))
+	case len(leftOut) > 0 && len(placed.choices) > 1 && slices.Contains(placed.choices, placed.iface):
+		problem = fmt.Sprintf("some selected nodes cannot hold VIP %s", a)
+	default:
 		return
 	}
 	reasons := pl.explainByNode(leftOut, func(n string) string { return pl.explainExclusion(a, n) })
 	for _, c := range pl.claimsByAddr[a] {
-		c.setWarning(reasonInterfaceUnavailable, "some selected nodes cannot hold VIP %s%s", a, reasons)
+		c.setWarning(reasonInterfaceUnavailable, "%s%s", problem, reasons)
 	}
+}
+
+// isOnOtherLAN reports whether the subnets of a member are what keeps the placed VIP a off that member.
+func (pl *plan) isOnOtherLAN(a netip.Addr, member string) bool {
+	placed := pl.placements[a]
+	return placed.allows(member, placed.iface) && !pl.hasRefused(member, a, placed.iface) &&
+		!slices.Contains(placed.capable, member)
 }
 
 // isRefusedEverywhere reports whether no node is left to try g on, with any interface.

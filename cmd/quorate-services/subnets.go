@@ -13,6 +13,7 @@ import (
 
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
+	"github.com/quorate/quorate/internal/util/mapsx"
 	"github.com/quorate/quorate/internal/util/netipx"
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
@@ -25,8 +26,8 @@ const (
 )
 
 // A subnetTable holds the subnets that each member last reported, by member name and interface name.
-// An unreachable member keeps its entry. Otherwise the VIPs of a LAN whose nodes are all down would
-// move to the nodes of another LAN.
+// An unreachable member keeps its entry, and so does an interface that has lost its addresses.
+// Otherwise the VIPs of a LAN whose nodes are all down would move to the nodes of another LAN.
 type subnetTable map[string]map[string][]netip.Prefix
 
 // refreshSubnets reads the members' subnets if that is due, and reports whether they have changed.
@@ -48,12 +49,44 @@ func (c *controller) refreshSubnets(ctx context.Context, st nodestatus.Status, p
 			next[m.Name] = last
 		}
 	}
+	named := pl.namedInterfaces(groups)
 	for _, r := range replies {
+		for _, iface := range named {
+			if subnets := keepLostSubnets(next[r.Node][iface], r.Interfaces[iface]); len(subnets) > 0 {
+				mapsx.Set(&r.Interfaces, iface, subnets)
+			}
+		}
 		next[r.Node] = r.Interfaces
 	}
 	changed := !next.equal(c.state.Subnets)
 	c.state.Subnets = next
 	return changed
+}
+
+// namedInterfaces returns the interfaces that are chosen for VIPs by name. Only their lost subnets
+// are kept, because a node can have any number of short-lived interfaces.
+func (pl *plan) namedInterfaces(groups []group) []string {
+	names := []string{pl.defaultInterface}
+	for _, p := range pl.pools {
+		for _, s := range p.Scopes {
+			names = append(names, s.Interfaces...)
+		}
+	}
+	return sortedUnion(names, slicesx.Map(groups, func(g group) string { return g.Interface }))
+}
+
+// keepLostSubnets returns the subnets to record for an interface: those that it reports now, and the
+// last ones of each IP family that it has lost.
+//
+// A network manager removes the addresses of a link that is down, and a DHCP lease can expire, but the
+// interface still leads to the same LAN. Only a new subnet suggests that it leads to another one.
+func keepLostSubnets(last, reported []netip.Prefix) []netip.Prefix {
+	if len(slicesx.Difference(reported, last)) > 0 {
+		return reported
+	}
+	return slicesx.Filter(last, func(p netip.Prefix) bool {
+		return slices.Contains(reported, p) || len(ofFamily(reported, p.Addr())) == 0
+	})
 }
 
 // isNewPlacement reports whether g is a new VIP, or one that moves to another interface.
@@ -101,27 +134,36 @@ func (t subnetTable) contains(member, iface string, a netip.Addr) bool {
 	return slices.ContainsFunc(t[member][iface], func(p netip.Prefix) bool { return p.Contains(a) })
 }
 
-// ofFamily returns the subnets of a member's interface that have the IP family of a.
-func (t subnetTable) ofFamily(member, iface string, a netip.Addr) []netip.Prefix {
-	return slicesx.Filter(t[member][iface], func(p netip.Prefix) bool { return p.Addr().Is4() == a.Is4() })
+// ofFamily returns the subnets that have the IP family of a.
+func ofFamily(subnets []netip.Prefix, a netip.Addr) []netip.Prefix {
+	return slicesx.Filter(subnets, func(p netip.Prefix) bool { return p.Addr().Is4() == a.Is4() })
 }
 
 // onOtherLANs returns those of the members whose interface iface is not on the LAN of the VIP a.
 //
-// The same name can lead to a different LAN in each rack. If some of the members have the VIP's subnet
-// on the interface, then a member that has only other subnets there is on another LAN. Nothing is
-// known about an interface without an address, or about a VIP outside all subnets.
+// The same name can lead to a different LAN in each rack, and one LAN can carry several subnets. A
+// member is therefore on another LAN only if it shares no subnet, of either IP family, with the members
+// that have the VIP's subnet. Nothing is known about an interface without an address of the VIP's
+// family, or about a VIP outside all subnets.
 func (t subnetTable) onOtherLANs(members []string, iface string, a netip.Addr) []string {
-	if !slices.ContainsFunc(members, func(m string) bool { return t.contains(m, iface, a) }) {
+	var lanSubnets []netip.Prefix
+	for _, m := range members {
+		if t.contains(m, iface, a) {
+			lanSubnets = append(lanSubnets, t[m][iface]...)
+		}
+	}
+	if len(lanSubnets) == 0 {
 		return nil
 	}
+	isOnLAN := func(p netip.Prefix) bool { return slices.ContainsFunc(lanSubnets, p.Overlaps) }
 	return slicesx.Filter(members, func(m string) bool {
-		return len(t.ofFamily(m, iface, a)) > 0 && !t.contains(m, iface, a)
+		return len(ofFamily(t[m][iface], a)) > 0 && !slices.ContainsFunc(t[m][iface], isOnLAN)
 	})
 }
 
 // explainOtherLAN returns why a member that onOtherLANs returned cannot hold the VIP a.
 func (t subnetTable) explainOtherLAN(member, iface string, a netip.Addr) string {
-	return fmt.Sprintf("interface %s is in another subnet (%s) than the address", iface,
-		humanize.JoinTruncated(humanize.Strings(t.ofFamily(member, iface, a))))
+	return fmt.Sprintf("interface %s is in another subnet (%s) than the address; if the interface is on the "+
+		"address's LAN, give it a subnet in common with the nodes there", iface,
+		humanize.JoinTruncated(humanize.Strings(ofFamily(t[member][iface], a))))
 }

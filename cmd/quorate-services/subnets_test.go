@@ -1,10 +1,13 @@
 package main
 
 import (
+	"net/netip"
 	"slices"
+	"strings"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
 
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/slicesx"
@@ -36,13 +39,80 @@ func TestNamedInterfaceInAnotherSubnet(t *testing.T) {
 		t.Errorf("the VIP took %d revisions, want 1: it must never be on the wrong LAN", f.cluster.revision)
 	}
 	f.expectExcluded(web, "n1", "n2")
+	f.expectMessage(web, "Warning: VIP 10.0.0.208 has no standby, because only n3 can hold it. On n1, n2, interface eth0")
+	f.expectEvent("Service/web Warning InterfaceUnavailable")
 
-	f.cluster.subnets["n2"] = "" // an interface without an address
+	f.cluster.subnets["n2"] = poolSubnet
 	f.expectExcluded(web, "n1")
-	f.cluster.subnets["n1"] = "2001:db8::/64" // and one without an address of the VIP's family
+	if got := meta.FindStatusCondition(web.Status.Conditions, conditionType).Message; strings.Contains(got, "Warning") {
+		t.Errorf("condition with a standby in the same rack = %q, want no warning", got)
+	}
+}
+
+func TestNodesOnOtherLANs(t *testing.T) {
+	const prefix6 = "2001:db8::/64"
+	for _, tt := range []struct {
+		name       string
+		n1, n2, n3 string
+		excluded   []string
+	}{
+		{"interface without an address", otherSubnet, "", poolSubnet, []string{"n1"}},
+		{"no address of the VIP's family", prefix6, "", poolSubnet, nil},
+		{"pool outside all subnets", otherSubnet, "10.2.0.0/24", otherSubnet, nil},
+		{"two subnets on one LAN", otherSubnet, otherSubnet, poolSubnet + " " + otherSubnet, nil},
+		{"different prefix lengths", "10.1.0.0/16", "10.1.0.0/25", poolSubnet + " " + otherSubnet, nil},
+		{"common subnet of the other family", otherSubnet + " " + prefix6, otherSubnet, poolSubnet + " " + prefix6,
+			[]string{"n2"}},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			f := newFixture(t)
+			f.putAdvertisement("interfaces: [eth0]")
+			f.cluster.subnets = map[string]string{"n1": tt.n1, "n2": tt.n2, "n3": tt.n3}
+			f.expectExcluded(f.addService("web", 80), tt.excluded...)
+		})
+	}
+}
+
+func TestLostSubnetIsRemembered(t *testing.T) {
+	f := newFixture(t)
+	f.putAdvertisement("interfaces: [eth0]")
+	f.cluster.subnets = map[string]string{"n1": otherSubnet, "n2": otherSubnet, "n3": poolSubnet}
+	f.settle()
+	f.cluster.subnets["n3"] = ""
+	f.settle()
+	web := f.addService("web", 80)
+	f.expectExcluded(web, "n1", "n2")
+	f.restart()
+	f.expectExcluded(web, "n1", "n2")
+
+	f.cluster.subnets["n3"] = otherSubnet
 	f.expectExcluded(web)
-	f.cluster.subnets = map[string]string{"n1": otherSubnet, "n2": otherSubnet, "n3": otherSubnet}
-	f.expectExcluded(web) // a pool outside the nodes' subnets
+}
+
+func TestLostSubnetOfUnnamedInterfaceIsForgotten(t *testing.T) {
+	f := newFixture(t)
+	f.cluster.subnets = map[string]string{"n1": otherSubnet}
+	f.settle()
+	f.cluster.subnets = nil
+	f.settle()
+	if got := f.state.Subnets["n1"]; len(got) > 0 {
+		t.Errorf("saved subnets of an interface that is gone and that nothing names = %v, want none", got)
+	}
+}
+
+func TestKeepLostSubnets(t *testing.T) {
+	const last = "10.0.0.0/24 10.1.0.0/24 2001:db8::/64"
+	parse := func(text string) []netip.Prefix { return slicesx.Map(strings.Fields(text), netip.MustParsePrefix) }
+	for _, tt := range []struct{ name, reported, want string }{
+		{"link down", "", last},
+		{"DHCP lease expired", "2001:db8::/64", last},
+		{"one of two subnets removed", "10.1.0.0/24 2001:db8::/64", "10.1.0.0/24 2001:db8::/64"},
+		{"moved to a LAN without IPv6", "10.2.0.0/24", "10.2.0.0/24"},
+	} {
+		if got := keepLostSubnets(parse(last), parse(tt.reported)); !slices.Equal(got, parse(tt.want)) {
+			t.Errorf("%s: keepLostSubnets(%s, %s) = %v, want %s", tt.name, last, tt.reported, got, tt.want)
+		}
+	}
 }
 
 func TestSubnetOfUnreachableNodeIsRemembered(t *testing.T) {
