@@ -56,7 +56,10 @@ func (pl *plan) checkPool(s *corev1.Service, a netip.Addr) string {
 		return ""
 	}
 	p, found := slicesx.Find(pl.pools, func(p *pool.Pool) bool { return !p.Retired && p.Spans(a) })
+	ignored, isIgnored := pl.ignoredPools.Spanning(a)
 	switch {
+	case !found && isIgnored:
+		return "is in " + ignored.String()
 	case !found:
 		return "is not in any pool that the controller sees: add it to spec.addresses of an IPAddressPool " +
 			"or to --pool; " + poolSourcesHint
@@ -64,6 +67,8 @@ func (pl *plan) checkPool(s *corev1.Service, a netip.Addr) string {
 		return "is excluded by spec.avoidBuggyIPs of IPAddressPool " + p.Name
 	case !p.Allows(s):
 		return "is in IPAddressPool " + p.Name + ", whose spec.serviceAllocation does not select this Service"
+	case isIgnored && ignored.Name == service.RequestedPool(s):
+		return "is in " + ignored.String()
 	}
 	return fmt.Sprintf("is not in the pool %.253q, which %s selects", service.RequestedPool(s), service.PoolField(s))
 }
@@ -100,13 +105,13 @@ func (pl *plan) checkExternalIPs(s *corev1.Service, a netip.Addr) string {
 		}
 		use := "is in spec.externalIPs of Service " + service.Key(o)
 		if port, found := commonPort(s, o); found {
-			return fmt.Sprintf("%s, which also uses port %d in spec.ports", use, port)
+			return use + cmp.Or(explainDeletion(o), fmt.Sprintf(", which also uses port %d in spec.ports", port))
 		}
 		key := service.SharingKey(s)
 		related := s.Namespace == o.Namespace || key != "" && key == service.SharingKey(o)
 		agreed := related && slices.Contains(service.RequestedAddrs(s), a)
 		if !agreed && pl.claimsByAddr[a] == nil {
-			return use + sharingHint
+			return use + cmp.Or(explainDeletion(o), sharingHint)
 		}
 	}
 	return ""
@@ -220,7 +225,10 @@ func (pl *plan) explainNoAddress(s *corev1.Service, v4 bool) string {
 		return !p.Retired && (name == "" || p.Name == name)
 	})
 	allowed := pl.pools.ForService(s)
+	ignored, isIgnored := pl.ignoredPools.Named(name)
 	switch {
+	case !visible && isIgnored:
+		return service.PoolField(s) + " selects " + ignored.String()
 	case !visible && name != "":
 		return fmt.Sprintf("the controller sees no pool %.253q: correct %s; %s",
 			name, service.PoolField(s), poolSourcesHint)

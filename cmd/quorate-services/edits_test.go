@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/quorate/quorate/tests/testutil/must"
 )
@@ -39,6 +40,11 @@ func TestEditKeepsServiceRunning(t *testing.T) {
 			f.putPool("a", "addresses: [10.0.0.208/32]")
 			f.put("l2advertisements", "L2Advertisement", "metallb-system", "a", "ipAddressPools: [a]")
 		}, []string{"IPAddressPool/a Warning NotDone: This IPAddressPool is ignored: its addresses overlap"}},
+		{"renamed pool", func(f *fixture) {
+			f.putPool("new", "addresses: [10.0.0.208/28]")
+			f.putAdvertisement(edge + ", ipAddressPools: [new]")
+		}, []string{"L2Advertisement/all Warning NotDone: The last valid version of this L2Advertisement remains " +
+			"active: in place of pool lan, it selects IPAddressPool new, which is ignored: its addresses overlap"}},
 		{"shrunk pool", func(f *fixture) { f.putPool("lan", "addresses: [10.0.0.216/29]") },
 			[]string{"IPAddressPool/lan Warning AddressOutsidePool", "Service/web Warning AddressOutsidePool"}},
 		{"restricted pool", func(f *fixture) {
@@ -70,6 +76,80 @@ func TestEditKeepsServiceRunning(t *testing.T) {
 				f.expectEvent(e)
 			}
 		})
+	}
+}
+
+// TestRenamePool follows a GitOps tool, which deletes the old pool last.
+func TestRenamePool(t *testing.T) {
+	const ignored = "IPAddressPool new, which is ignored: its addresses overlap those of pool metallb-system/lan"
+	f := newFixture(t)
+	f.putAdvertisement("ipAddressPools: [lan]")
+	web, named, fixed := f.addService("web", 80), f.addService("named", 80), f.addService("fixed", 80)
+	f.settle()
+	revision := f.cluster.revision
+
+	f.putPool("new", "addresses: [10.0.0.208/28]")
+	f.putAdvertisement("ipAddressPools: [new]")
+	named.Annotations["quorate/pool"] = "new"
+	fixed.Annotations["quorate/pool"] = "new"
+	fixed.Annotations["quorate/address"] = "10.0.0.220"
+	f.expect(web, "[10.0.0.208] n1 True Answered")
+	f.expectMessage(named, "selects "+ignored)
+	f.expectMessage(fixed, "VIP 10.0.0.220 is in "+ignored)
+
+	delete(fixed.Annotations, "quorate/address")
+	f.locked(func() { delete(f.objects["ipaddresspools"], "lan") })
+	f.expect(named, "[10.0.0.209] n1 True Answered")
+	if f.cluster.revision != revision {
+		t.Errorf("the rename changed the configuration %d times, want 0", f.cluster.revision-revision)
+	}
+
+	// A new advertisement has no earlier version that could stay active.
+	f.putPool("lan", "addresses: [10.0.0.208/28]")
+	f.locked(func() { clear(f.objects["l2advertisements"]) })
+	f.put("l2advertisements", "L2Advertisement", "metallb-system", "other", "ipAddressPools: [lan]")
+	f.settle()
+	f.expectMessage(web, "The address is also in IPAddressPool lan, which is ignored: its addresses overlap")
+}
+
+// TestAdvertisementOfIgnoredPool checks which edits of an advertisement wait for an ignored pool.
+func TestAdvertisementOfIgnoredPool(t *testing.T) {
+	const up, down = "[10.0.0.208] n1 True Answered", "[10.0.0.208] False NotAnnounced"
+	for _, tt := range []struct{ name, before, after, want string }{
+		{"replaced by an invalid pool", "ipAddressPools: [lan]", "ipAddressPools: [invalid]", up},
+		{"renamed in two steps", "ipAddressPools: [lan, renamed]", "ipAddressPools: [renamed]", up},
+		{"withdrawn", "ipAddressPools: [lan]", "ipAddressPools: [other]", down},
+		{"withdrawn from a list with an invalid pool", "ipAddressPools: [lan, invalid]", "ipAddressPools: [invalid]", down},
+		{"no pool is dropped", "ipAddressPools: [lan]",
+			"ipAddressPools: [lan, renamed], serviceSelectors: [{matchLabels: {a: b}}]", down},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			f := newFixture(t)
+			f.putAdvertisement(tt.before)
+			web := f.addService("web", 80)
+			f.settle()
+			f.putPool("renamed", "addresses: [10.0.0.208/28]")
+			f.putPool("invalid", "addresses: [10.0.0.208/38]")
+			f.settle()
+			f.putAdvertisement(tt.after)
+			f.expect(web, tt.want)
+		})
+	}
+}
+
+func TestConditionNamesFinalizerOfPredecessor(t *testing.T) {
+	const finalizer = "service.kubernetes.io/load-balancer-cleanup"
+	f := newFixture(t)
+	old := f.addService("old", 80)
+	old.Spec.ExternalIPs = []string{"10.0.0.220"}
+	f.settle()
+	old.Finalizers = []string{finalizer}
+	old.DeletionTimestamp = new(metav1.Now())
+	successor := f.addService("successor", 80)
+	for _, address := range []string{"10.0.0.208", "10.0.0.220"} {
+		successor.Spec.LoadBalancerIP = address
+		f.expect(successor, "[] False AddressRefused")
+		f.expectMessage(successor, "/old, whose deletion waits for the finalizer "+finalizer)
 	}
 }
 

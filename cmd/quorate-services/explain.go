@@ -36,6 +36,19 @@ func otherAddressHint(s *corev1.Service) string {
 	return ". To use another address, set " + service.AddressField(s)
 }
 
+// finalizersURL is the procedure that removes the finalizer of a previous load balancer.
+const finalizersURL = finding.ManualBaseURL + "docs/kubernetes/services.md#remove-the-old-finalizer"
+
+// explainDeletion returns a clause to follow the name of a Service whose deletion waits for finalizers,
+// or "" for any other Service. Such a Service keeps its addresses, because kube-proxy still serves them.
+func explainDeletion(s *corev1.Service) string {
+	if s.DeletionTimestamp == nil || len(s.Finalizers) == 0 {
+		return ""
+	}
+	return ", whose deletion waits for the finalizer " + humanize.JoinTruncated(s.Finalizers) +
+		"; remove a finalizer whose controller no longer runs (" + finalizersURL + ")"
+}
+
 // interfaceField names the setting that selects the interface of the VIP a.
 func (pl *plan) interfaceField(a netip.Addr) string {
 	if p, found := slicesx.Find(pl.pools, func(p *pool.Pool) bool { return p.Contains(a) }); found && !p.FromFlag {

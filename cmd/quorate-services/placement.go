@@ -141,6 +141,8 @@ func (pl *plan) reportNotAnnounced(c *claim, a netip.Addr) {
 		text = "spec.nodeSelectors of its L2Advertisement selects no node that runs quorate"
 	} else if slices.ContainsFunc(pl.pools, func(p *pool.Pool) bool { return p.Contains(a) && len(p.Scopes) > 0 }) {
 		text = "spec.serviceSelectors of its L2Advertisement does not select this Service"
+	} else if ignored, found := pl.ignoredPools.Spanning(a); found {
+		text = "no L2Advertisement selects its active pool. The address is also in " + ignored.String()
 	}
 	c.setFamilyProblem(a.Is4(), "NotAnnounced", "VIP %s is not announced: %s", a, text)
 }

@@ -20,6 +20,8 @@ type Config struct {
 	Pools          []IPAddressPool   `json:"pools,omitempty"`
 	Advertisements []L2Advertisement `json:"advertisements,omitempty"`
 	Retired        []retiredPool     `json:"retired,omitempty"`
+	// Ignored follows from the objects in the API server, so it is not stored.
+	Ignored IgnoredList `json:"-"`
 }
 
 // A retiredPool is an earlier version of a pool that has since been shrunk or deleted, together
@@ -52,12 +54,16 @@ func sameObject(a, b metav1.ObjectMeta) bool { return a.Namespace == b.Namespace
 func (c Config) Update(
 	pools []IPAddressPool, ads []L2Advertisement, vips []netip.Addr,
 ) (next Config, warnings []object.Warning) {
-	next.Pools, warnings = acceptPools(c.Pools, pools)
+	next.Pools, next.Ignored, warnings = acceptPools(c.Pools, pools)
 	for _, a := range ads {
-		if err := a.applyToPools(nil, nil, nil); err != nil {
-			last, found := slicesx.Find(c.Advertisements, func(o L2Advertisement) bool {
-				return sameObject(o.ObjectMeta, a.ObjectMeta)
-			})
+		last, found := slicesx.Find(c.Advertisements, func(o L2Advertisement) bool {
+			return sameObject(o.ObjectMeta, a.ObjectMeta)
+		})
+		err := a.applyToPools(nil, nil, nil)
+		if err == nil && found {
+			err = next.checkReplacedPools(last, a)
+		}
+		if err != nil {
 			warnings = append(warnings, NotApplied("L2Advertisement", &a, found, err))
 			if !found {
 				continue
@@ -73,8 +79,11 @@ func (c Config) Update(
 }
 
 // acceptPools returns the version of each pool that is active, sorted by name. A pool that is
-// invalid, or that overlaps another pool after an edit, keeps its version in previous.
-func acceptPools(previous, pools []IPAddressPool) (accepted []IPAddressPool, warnings []object.Warning) {
+// invalid, or that overlaps another pool after an edit, keeps its version in previous, or is ignored if
+// it has none.
+func acceptPools(
+	previous, pools []IPAddressPool,
+) (accepted []IPAddressPool, ignored IgnoredList, warnings []object.Warning) {
 	pools = slices.SortedFunc(slices.Values(pools), func(a, b IPAddressPool) int {
 		return object.OlderFirst(a.ObjectMeta, b.ObjectMeta)
 	})
@@ -91,10 +100,12 @@ func acceptPools(previous, pools []IPAddressPool) (accepted []IPAddressPool, war
 		warnings = append(warnings, NotApplied("IPAddressPool", &c.spec, c.last != nil, err))
 		c.parsed = nil
 		c.edited = false
-		if c.last != nil {
-			c.spec = *c.last
-			c.parsed, _ = c.spec.toPool(nil)
+		if c.last == nil {
+			ignored = append(ignored, Ignored{c.spec, err.Error()})
+			return
 		}
+		c.spec = *c.last
+		c.parsed, _ = c.spec.toPool(nil)
 	}
 	for _, p := range pools {
 		c := &candidate{spec: p, edited: true}
@@ -132,7 +143,7 @@ func acceptPools(previous, pools []IPAddressPool) (accepted []IPAddressPool, war
 	slices.SortFunc(accepted, func(a, b IPAddressPool) int {
 		return cmp.Or(cmp.Compare(a.Namespace, b.Namespace), cmp.Compare(a.Name, b.Name))
 	})
-	return accepted, warnings
+	return accepted, ignored, warnings
 }
 
 // retirePools keeps those pools of prev that have VIPs which are in no current pool. It returns a

@@ -55,7 +55,7 @@ func TestPoolsSwapRanges(t *testing.T) {
 		{"10.0.0.2", "10.0.0.2", "[[10.0.0.1] [10.0.0.2]] 1"}, // the edited pool yields
 		{"10.0.0.2", "typo", "[[10.0.0.1] [10.0.0.2]] 2"},
 	} {
-		accepted, warnings := acceptPools(pools("10.0.0.1", "10.0.0.2"), pools(tt.a, tt.b))
+		accepted, _, warnings := acceptPools(pools("10.0.0.1", "10.0.0.2"), pools(tt.a, tt.b))
 		ranges := slicesx.Map(accepted, func(p IPAddressPool) []string { return p.Spec.Addresses })
 		if got := fmt.Sprint(ranges, len(warnings)); got != tt.want {
 			t.Errorf("acceptPools(a: %s, b: %s): ranges and number of warnings = %s, want %s", tt.a, tt.b, got, tt.want)
