@@ -43,8 +43,8 @@ func TestEditKeepsServiceRunning(t *testing.T) {
 		{"renamed pool", func(f *fixture) {
 			f.putPool("new", "addresses: [10.0.0.208/28]")
 			f.putAdvertisement(edge + ", ipAddressPools: [new]")
-		}, []string{"L2Advertisement/all Warning NotDone: The last valid version of this L2Advertisement remains " +
-			"active: in place of pool lan, it selects IPAddressPool new, which is ignored: its addresses overlap"}},
+		}, []string{"L2Advertisement/all Warning NotDone: This L2Advertisement still announces pool lan, " +
+			"because it selects IPAddressPool new, which is ignored: its addresses overlap"}},
 		{"shrunk pool", func(f *fixture) { f.putPool("lan", "addresses: [10.0.0.216/29]") },
 			[]string{"IPAddressPool/lan Warning AddressOutsidePool", "Service/web Warning AddressOutsidePool"}},
 		{"restricted pool", func(f *fixture) {
@@ -112,22 +112,42 @@ func TestRenamePool(t *testing.T) {
 	f.expectMessage(web, "The address is also in IPAddressPool lan, which is ignored: its addresses overlap")
 }
 
-// TestAdvertisementOfIgnoredPool checks which edits of an advertisement wait for an ignored pool.
+func TestRenameTwoPools(t *testing.T) {
+	f := newFixture(t)
+	f.putPool("other", "addresses: [10.0.0.224/28]")
+	f.putAdvertisement("ipAddressPools: [lan, other]")
+	first, second := f.addService("first", 80), f.addService("second", 80)
+	second.Spec.LoadBalancerIP = "10.0.0.224"
+	f.settle()
+	f.putPool("lan2", "addresses: [10.0.0.208/28]")
+	f.putPool("other2", "addresses: [10.0.0.224/28]")
+	f.putAdvertisement("ipAddressPools: [lan2, other2]")
+	for _, pruned := range []string{"", "lan", "other"} {
+		f.locked(func() { delete(f.objects["ipaddresspools"], pruned) })
+		f.expect(first, "[10.0.0.208] n1 True Answered")
+		f.expect(second, "[10.0.0.224] n1 True Answered")
+	}
+}
+
+// TestAdvertisementOfIgnoredPool checks which edits of an advertisement leave a dropped pool announced.
 func TestAdvertisementOfIgnoredPool(t *testing.T) {
 	const up, down = "[10.0.0.208] n1 True Answered", "[10.0.0.208] False NotAnnounced"
 	for _, tt := range []struct{ name, before, after, want string }{
 		{"replaced by an invalid pool", "ipAddressPools: [lan]", "ipAddressPools: [invalid]", up},
 		{"renamed in two steps", "ipAddressPools: [lan, renamed]", "ipAddressPools: [renamed]", up},
 		{"withdrawn", "ipAddressPools: [lan]", "ipAddressPools: [other]", down},
-		{"withdrawn from a list with an invalid pool", "ipAddressPools: [lan, invalid]", "ipAddressPools: [invalid]", down},
-		{"no pool is dropped", "ipAddressPools: [lan]",
-			"ipAddressPools: [lan, renamed], serviceSelectors: [{matchLabels: {a: b}}]", down},
+		{"withdrawn while another pool is renamed", "ipAddressPools: [lan, b]", "ipAddressPools: [b2]", down},
+		{"the rest of the edit applies", "ipAddressPools: [lan]",
+			"ipAddressPools: [renamed], serviceSelectors: [{matchLabels: {a: b}}]", down},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			f := newFixture(t)
 			f.putAdvertisement(tt.before)
 			web := f.addService("web", 80)
 			f.settle()
+			f.putPool("b", "addresses: [10.0.0.224/28]")
+			f.settle()
+			f.putPool("b2", "addresses: [10.0.0.224/28]")
 			f.putPool("renamed", "addresses: [10.0.0.208/28]")
 			f.putPool("invalid", "addresses: [10.0.0.208/38]")
 			f.settle()

@@ -201,7 +201,9 @@ func (pl *plan) warnLeftOut(a netip.Addr) {
 	}
 	reasons := pl.explainByNode(leftOut, func(n string) string { return pl.explainExclusion(a, n) })
 	for _, c := range pl.claimsByAddr[a] {
-		c.setWarning(reasonInterfaceUnavailable, "%s%s", problem, reasons)
+		if c.warning == "" { // a Service shows one warning, and this one may be permanent
+			c.setWarning(reasonInterfaceUnavailable, "%s%s", problem, reasons)
+		}
 	}
 }
 

@@ -79,14 +79,17 @@ func (pl *plan) namedInterfaces(groups []group) []string {
 // last ones of each IP family that it has lost.
 //
 // A network manager removes the addresses of a link that is down, and a DHCP lease can expire, but the
-// interface still leads to the same LAN. Only a new subnet suggests that it leads to another one.
+// interface still leads to the same LAN. That is in doubt only if the other family has been renumbered.
 func keepLostSubnets(last, reported []netip.Prefix) []netip.Prefix {
-	if len(slicesx.Difference(reported, last)) > 0 {
+	wasKnown := func(p netip.Prefix) bool { return slices.Contains(last, p) }
+	hadFamily := func(p netip.Prefix) bool { return len(ofFamily(last, p.Addr())) > 0 }
+	if slices.ContainsFunc(reported, hadFamily) && !slices.ContainsFunc(reported, wasKnown) {
 		return reported
 	}
-	return slicesx.Filter(last, func(p netip.Prefix) bool {
-		return slices.Contains(reported, p) || len(ofFamily(reported, p.Addr())) == 0
-	})
+	isLost := func(p netip.Prefix) bool { return len(ofFamily(reported, p.Addr())) == 0 }
+	subnets := append(slicesx.Filter(last, isLost), reported...)
+	slices.SortFunc(subnets, netip.Prefix.Compare)
+	return subnets
 }
 
 // isNewPlacement reports whether g is a new VIP, or one that moves to another interface.
@@ -163,7 +166,7 @@ func (t subnetTable) onOtherLANs(members []string, iface string, a netip.Addr) [
 
 // explainOtherLAN returns why a member that onOtherLANs returned cannot hold the VIP a.
 func (t subnetTable) explainOtherLAN(member, iface string, a netip.Addr) string {
-	return fmt.Sprintf("interface %s is in another subnet (%s) than the address; if the interface is on the "+
-		"address's LAN, give it a subnet in common with the nodes there", iface,
+	return fmt.Sprintf("interface %s was last seen in another subnet (%s) than the address; if it is on the "+
+		"same LAN, give it an address in a subnet that the nodes there have", iface,
 		humanize.JoinTruncated(humanize.Strings(ofFamily(t[member][iface], a))))
 }

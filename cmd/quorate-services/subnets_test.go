@@ -42,6 +42,11 @@ func TestNamedInterfaceInAnotherSubnet(t *testing.T) {
 	f.expectMessage(web, "Warning: VIP 10.0.0.208 has no standby, because only n3 can hold it. On n1, n2, interface eth0")
 	f.expectEvent("Service/web Warning InterfaceUnavailable")
 
+	web.Annotations["quorate/address"] = "10.0.0.208,typo"
+	f.settle()
+	f.expectMessage(web, "Warning: part of the request")
+	delete(web.Annotations, "quorate/address")
+
 	f.cluster.subnets["n2"] = poolSubnet
 	f.expectExcluded(web, "n1")
 	if got := meta.FindStatusCondition(web.Status.Conditions, conditionType).Message; strings.Contains(got, "Warning") {
@@ -101,16 +106,17 @@ func TestLostSubnetOfUnnamedInterfaceIsForgotten(t *testing.T) {
 }
 
 func TestKeepLostSubnets(t *testing.T) {
-	const last = "10.0.0.0/24 10.1.0.0/24 2001:db8::/64"
+	const dualStack = "10.0.0.0/24 10.1.0.0/24 2001:db8::/64"
 	parse := func(text string) []netip.Prefix { return slicesx.Map(strings.Fields(text), netip.MustParsePrefix) }
-	for _, tt := range []struct{ name, reported, want string }{
-		{"link down", "", last},
-		{"DHCP lease expired", "2001:db8::/64", last},
-		{"one of two subnets removed", "10.1.0.0/24 2001:db8::/64", "10.1.0.0/24 2001:db8::/64"},
-		{"moved to a LAN without IPv6", "10.2.0.0/24", "10.2.0.0/24"},
+	for _, tt := range []struct{ name, last, reported, want string }{
+		{"link down", dualStack, "", dualStack},
+		{"DHCP lease expired", dualStack, "2001:db8::/64", dualStack},
+		{"first IPv6 prefix", poolSubnet, "2001:db8::/64", "10.0.0.0/24 2001:db8::/64"},
+		{"one of two subnets removed", dualStack, "10.1.0.0/24 2001:db8::/64", "10.1.0.0/24 2001:db8::/64"},
+		{"moved to a LAN without IPv6", dualStack, "10.2.0.0/24", "10.2.0.0/24"},
 	} {
-		if got := keepLostSubnets(parse(last), parse(tt.reported)); !slices.Equal(got, parse(tt.want)) {
-			t.Errorf("%s: keepLostSubnets(%s, %s) = %v, want %s", tt.name, last, tt.reported, got, tt.want)
+		if got := keepLostSubnets(parse(tt.last), parse(tt.reported)); !slices.Equal(got, parse(tt.want)) {
+			t.Errorf("%s: keepLostSubnets(%s, %s) = %v, want %s", tt.name, tt.last, tt.reported, got, tt.want)
 		}
 	}
 }
@@ -125,7 +131,7 @@ func TestSubnetOfUnreachableNodeIsRemembered(t *testing.T) {
 	f.cluster.editStatus = func(st *nodestatus.Status) { st.Members[2].Alive = false }
 	f.restart()
 	f.expectExcluded(web, "n1", "n2")
-	f.expectMessage(web, "On n1, n2, interface eth0 is in another subnet (10.1.0.0/24) than the address")
+	f.expectMessage(web, "On n1, n2, interface eth0 was last seen in another subnet (10.1.0.0/24) than the address")
 }
 
 func TestNetworkAndBroadcastAddressesAreSkipped(t *testing.T) {

@@ -59,16 +59,16 @@ func (c Config) Update(
 		last, found := slicesx.Find(c.Advertisements, func(o L2Advertisement) bool {
 			return sameObject(o.ObjectMeta, a.ObjectMeta)
 		})
-		err := a.applyToPools(nil, nil, nil)
-		if err == nil && found {
-			err = next.checkReplacedPools(last, a)
-		}
-		if err != nil {
+		if err := a.applyToPools(nil, nil, nil); err != nil {
 			warnings = append(warnings, NotApplied("L2Advertisement", &a, found, err))
 			if !found {
 				continue
 			}
 			a = last
+		} else if found {
+			var replaced []object.Warning
+			a, replaced = next.keepReplacedPools(last, a)
+			warnings = append(warnings, replaced...)
 		}
 		next.Advertisements = append(next.Advertisements, a)
 	}

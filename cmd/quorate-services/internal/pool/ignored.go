@@ -3,7 +3,9 @@ package pool
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 
+	"github.com/quorate/quorate/cmd/quorate-services/internal/object"
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
@@ -35,22 +37,32 @@ func (l IgnoredList) Spanning(a netip.Addr) (Ignored, bool) {
 	})
 }
 
-// checkReplacedPools returns an error if the edit of an advertisement from last to next replaces an
-// active pool with an ignored one. The edit would withdraw the VIPs of the active pool, although its
-// author expects the other pool to announce them.
-//
-// An ignored pool that last already selects counts only if it overlaps the dropped pool. Otherwise a
-// forgotten invalid pool would keep the operator from withdrawing any other.
-func (c *Config) checkReplacedPools(last, next L2Advertisement) error {
-	dropped := slicesx.Filter(c.Pools, func(p IPAddressPool) bool { return last.selects(p) && !next.selects(p) })
-	for _, active := range dropped {
-		parsed, _ := active.toPool(nil)
-		for _, p := range c.Ignored {
-			replacement, _ := p.toPool(nil)
-			if next.selects(p.IPAddressPool) && (!last.selects(p.IPAddressPool) || parsed.overlaps(replacement)) {
-				return fmt.Errorf("in place of pool %s, it selects %s", active.Name, p)
-			}
+// mayReplace reports whether the ignored pool may be meant as the successor of an active one. That is
+// so if the two overlap, and cannot be ruled out if the ignored pool's addresses are invalid.
+func (p Ignored) mayReplace(active IPAddressPool) bool {
+	successor, _ := p.toPool(nil)
+	parsed, _ := active.toPool(nil)
+	return len(successor.ranges) == 0 || parsed.overlaps(successor)
+}
+
+// keepReplacedPools handles an edit of an advertisement, from last to next, that replaces active pools
+// with ignored ones. Its author expects those to announce the VIPs, which would go down instead. The
+// result is next with the replaced pools still selected, and a warning for each of them.
+func (c *Config) keepReplacedPools(last, next L2Advertisement) (kept L2Advertisement, warnings []object.Warning) {
+	kept = next
+	for _, active := range c.Pools {
+		if !last.selects(active) || next.selects(active) {
+			continue
+		}
+		isSuccessor := func(p Ignored) bool { return next.selects(p.IPAddressPool) && p.mayReplace(active) }
+		if successor, found := slicesx.Find(c.Ignored, isSuccessor); found {
+			kept.Spec.IPAddressPools = append(slices.Clip(kept.Spec.IPAddressPools), active.Name)
+			warnings = append(warnings, object.Warning{
+				Ref:    object.Ref(GroupVersion.String(), "L2Advertisement", &next),
+				Reason: ReasonNotApplied,
+				Note:   fmt.Sprintf("This L2Advertisement still announces pool %s, because it selects %s", active.Name, successor),
+			})
 		}
 	}
-	return nil
+	return kept, warnings
 }
