@@ -94,15 +94,18 @@ func (k *kubeCluster) testPreferredNode(*testing.T) {
 	}
 }
 
-// testSubnetOfOneNode relies on the advertisement that testTakeoverOutsideSubnets has limited to eth0.
+// testSubnetOfOneNode gives n2 an address in a second subnet of the nodes' LAN. The other nodes must be able
+// to hold a VIP there too. It relies on the advertisement that testTakeoverOutsideSubnets has limited to eth0.
 func (k *kubeCluster) testSubnetOfOneNode(t *testing.T) {
 	must.Do(t, k.Nodes[1].Host.Do(func() error {
 		return exec.Command("ip", "address", "add", "10.77.0.2/24", "dev", "eth0").Run()
 	}))
-	k.createMetalLBObject("IPAddressPool", "rack", object{"addresses": []string{"10.77.0.254/31"}, "autoAssign": false})
-	k.createService("in-rack", annotated("metallb.io/address-pool", "rack"))
-	k.awaitConditionWith("in-rack", "status:True", "n2 answers requests for VIP 10.77.0.254")
-	k.createService("one-too-many", annotated("metallb.io/address-pool", "rack"))
+	k.createMetalLBObject("IPAddressPool", "public", object{"addresses": []string{"10.77.0.254/31"}, "autoAssign": false})
+	k.createService("public", func(meta, _ object) {
+		meta["annotations"] = object{"metallb.io/address-pool": "public", "quorate/preferred-node": "n3"}
+	})
+	k.awaitConditionWith("public", "status:True", "n3 answers requests for VIP 10.77.0.254")
+	k.createService("one-too-many", annotated("metallb.io/address-pool", "public"))
 	k.awaitConditionWith("one-too-many", "status:False", "10.77.0.255 is the broadcast address")
 }
 
