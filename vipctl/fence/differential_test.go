@@ -112,6 +112,9 @@ func compareObjects(t *testing.T, wantObject, gotObject []byte) {
 		canRelay := kind == TCX
 		want := newSandbox(t, wantObject, kind, canRelay)
 		got := newSandbox(t, gotObject, kind, canRelay)
+		if !got.canFragment {
+			t.Log("this kernel's BPF_PROG_TEST_RUN supports only linear frames; see TestHeadersInPageFragments")
+		}
 		h.Run(t, func() error {
 			for range scenarios {
 				seed++

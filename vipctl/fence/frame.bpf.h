@@ -96,6 +96,23 @@ INLINE bool read_bytes(const struct frame *f, u32 off, void *to, u32 len)
 	return bpf_skb_load_bytes(f->skb, off, to, len) == 0;
 }
 
+// read_field is like read_bytes, but copies from the linear part of an Ethernet frame itself, because
+// the helper takes as long as a map lookup. It is for the few fields that every packet needs: each use
+// adds a path that the verifier must follow. len must be a constant, and off must have a small bound.
+//
+// A rewrite of the frame can move its data, so no pointer is kept between two reads. The bytes are
+// copied one by one, which needs no alignment on any architecture.
+INLINE bool read_field(const struct frame *f, u32 off, void *to, u32 len)
+{
+	const u8 *from = (u8 *)(long)f->skb->data + off;
+	const u8 *end = (u8 *)(long)f->skb->data_end;
+
+	if (!f->ethernet || from + len > end)
+		return read_bytes(f, off, to, len);
+	__builtin_memcpy(to, from, len);
+	return true;
+}
+
 // write_bytes overwrites len bytes of an Ethernet frame, and reports whether it succeeded.
 INLINE bool write_bytes(const struct frame *f, u32 off, const void *from, u32 len)
 {
@@ -109,6 +126,15 @@ INLINE bool read_addr(const struct frame *f, u32 off, bool ipv6, struct addr_key
 		return read_bytes(f, off, addr, IPV6_LEN);
 	*addr = (struct addr_key){{0, 0, IPV4_MAPPED, 0}};
 	return read_bytes(f, off, &addr->word[3], IPV4_LEN);
+}
+
+// read_addr_field is like read_addr, but uses read_field.
+INLINE bool read_addr_field(const struct frame *f, u32 off, bool ipv6, struct addr_key *addr)
+{
+	if (ipv6)
+		return read_field(f, off, addr, IPV6_LEN);
+	*addr = (struct addr_key){{0, 0, IPV4_MAPPED, 0}};
+	return read_field(f, off, &addr->word[3], IPV4_LEN);
 }
 
 // ipv4_header_len returns the length of an IPv4 header, given its first byte.

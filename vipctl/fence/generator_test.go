@@ -197,6 +197,10 @@ func (g *generator) input() input {
 	if g.chance(10) {
 		in.Frame = in.Frame[:ethernetHeaderLen+g.rand.IntN(len(in.Frame)-ethernetHeaderLen)]
 	}
+	if in.Framing == ethernetFraming && g.chance(30) {
+		// The linear part ends anywhere in the headers, or just after the Ethernet header.
+		in.LinearLen = uint32(min(len(in.Frame), ethernetHeaderLen+pick(g, 0, g.rand.IntN(64), g.rand.IntN(64))))
+	}
 	return in
 }
 

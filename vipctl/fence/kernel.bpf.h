@@ -39,6 +39,9 @@ struct __sk_buff {
 	u32 tc_index;
 	u32 cb[5];
 	u32 hash;
+	u32 tc_classid;
+	u32 data;     // the start of the linear part of the packet
+	u32 data_end; // the end of that part
 };
 
 // A verdict is what a program returns to the kernel. The values work for both clsact and tcx.

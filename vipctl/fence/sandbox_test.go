@@ -26,6 +26,8 @@ import (
 type sandbox struct {
 	programs [egress + 1][rawIPFraming + 1]*ebpf.Program
 	maps     mapSet
+	// Whether BPF_PROG_TEST_RUN can put a part of a frame into page fragments, as recent kernels can.
+	canFragment bool
 }
 
 const (
@@ -106,19 +108,27 @@ func newSandbox(t *testing.T, object []byte, kind AttachMode, canRelay bool) *sa
 	for kind, name := range mapNames {
 		s.maps[kind] = coll.Maps[name.source]
 	}
-	s.skipOnOldKernel(t)
+	s.probeKernel(t)
 	return s
 }
 
-// skipOnOldKernel skips the test if the kernel cannot run a program with an ingress interface.
-func (s *sandbox) skipOnOldKernel(t *testing.T) {
+// probeKernel sets canFragment. It skips the test if the kernel cannot run a program with an ingress
+// interface.
+func (s *sandbox) probeKernel(t *testing.T) {
 	t.Helper()
-	frame := arpPayload(arpRequest, 6, vip4, vip4).frame(ownMAC, clientMAC)
-	_, ok, err := s.run(input{Direction: egress, Framing: ethernetFraming, Frame: frame, IngressIfindex: netns.LoopbackIndex})
-	must.Do(t, err)
-	if !ok {
+	accepts := func(in input) bool {
+		in.Direction = egress
+		in.Frame = arpPayload(arpRequest, 6, vip4, vip4).frame(ownMAC, clientMAC)
+		in.Framing = ethernetFraming
+		_, ok, err := s.run(in)
+		must.Do(t, err)
+		return ok
+	}
+	if !accepts(input{IngressIfindex: netns.LoopbackIndex}) {
 		t.Skip("this kernel's BPF_PROG_TEST_RUN does not accept an ingress interface")
 	}
+	s.canFragment = true // lets run pass LinearLen to the kernel
+	s.canFragment = accepts(input{LinearLen: ethernetHeaderLen})
 }
 
 // An input is a frame, and the state of its socket buffer.
@@ -132,6 +142,8 @@ type input struct {
 	PacketType     uint32
 	Priority       uint32
 	VLAN           uint32 // the tag that the hardware has stripped, or 0
+	// The length of the linear part, or 0 for the whole frame. It has no effect without canFragment.
+	LinearLen uint32
 }
 
 // An output is everything that a program did, apart from changing maps.
@@ -154,7 +166,9 @@ type skbContext struct {
 	Ifindex        uint32
 	_              uint32
 	CB             [5]uint32
-	_              [31]uint32
+	_              [3]uint32
+	DataEnd        uint32
+	_              [27]uint32
 }
 
 // Offsets in struct __sk_buff.
@@ -163,21 +177,26 @@ const (
 	hashOffset = 68
 )
 
+const etherTypeOffset = ethernetHeaderLen - 2
+
 // run runs one program, and must be called in the namespace of newSandboxHost. It returns false if
 // the kernel refuses the frame, as newer kernels do if it ends within the IP header.
 func (s *sandbox) run(in input) (out output, ok bool, err error) {
-	var after skbContext
-	opts := ebpf.RunOptions{
-		Data:    in.Frame,
-		DataOut: make([]byte, len(in.Frame)),
-		Context: skbContext{
-			Priority:       in.Priority,
-			IngressIfindex: in.IngressIfindex,
-			Ifindex:        in.Ifindex,
-			CB:             [5]uint32{in.Hash, in.PacketType, in.VLAN},
-		},
-		ContextOut: &after,
+	etherType := uint32(binary.NativeEndian.Uint16(in.Frame[etherTypeOffset:]))
+	before := skbContext{
+		Priority:       in.Priority,
+		IngressIfindex: in.IngressIfindex,
+		Ifindex:        in.Ifindex,
+		CB:             [5]uint32{in.Hash, in.PacketType, in.VLAN, etherType},
 	}
+	frame := slices.Clone(in.Frame)
+	if in.LinearLen != 0 && s.canFragment {
+		// The kernel refuses an IP header in fragments, so hide the EtherType. The wrapper restores it.
+		before.DataEnd = in.LinearLen
+		copy(frame[etherTypeOffset:], etherTypeHello)
+	}
+	var after skbContext
+	opts := ebpf.RunOptions{Data: frame, DataOut: make([]byte, len(frame)), Context: before, ContextOut: &after}
 	verdict, err := s.programs[in.Direction][in.Framing].Run(&opts)
 	if errors.Is(err, unix.EINVAL) {
 		return output{}, false, nil
@@ -242,6 +261,16 @@ func wrapper() asm.Instructions {
 		asm.LoadMem(asm.R2, skb, cbOffset+4, asm.Word),
 		asm.FnSkbChangeType.Call(),
 
+		asm.LoadMem(asm.R2, skb, cbOffset+12, asm.Word),
+		asm.StoreMem(asm.RFP, -8, asm.R2, asm.Half),
+		asm.Mov.Reg(asm.R1, skb),
+		asm.Mov.Imm(asm.R2, etherTypeOffset),
+		asm.Mov.Reg(asm.R3, asm.RFP),
+		asm.Add.Imm(asm.R3, -8),
+		asm.Mov.Imm(asm.R4, 2),
+		asm.Mov.Imm(asm.R5, 0),
+		asm.FnSkbStoreBytes.Call(),
+
 		asm.LoadMem(asm.R3, skb, cbOffset+8, asm.Word),
 		asm.JEq.Imm(asm.R3, 0, "untagged"),
 		asm.Mov.Reg(asm.R1, skb),
@@ -251,6 +280,7 @@ func wrapper() asm.Instructions {
 		asm.Mov.Imm(asm.R2, 0).WithSymbol("untagged"),
 		asm.StoreMem(skb, cbOffset+4, asm.R2, asm.Word),
 		asm.StoreMem(skb, cbOffset+8, asm.R2, asm.Word),
+		asm.StoreMem(skb, cbOffset+12, asm.R2, asm.Word),
 		asm.Mov.Reg(asm.R1, skb),
 		asm.Call.Label("original"),
 

@@ -14,7 +14,7 @@ INLINE bool read_virtual_mac(const struct frame *f, struct addr_key *key)
 	*key = (struct addr_key){{NET16(0x0100), 0, 0, 0}};
 	u8 *mac = (u8 *)key + sizeof(*key) - MAC_LEN;
 
-	if (!read_bytes(f, ETH_SOURCE, mac, MAC_LEN))
+	if (!read_field(f, ETH_SOURCE, mac, MAC_LEN))
 		return false;
 	if (mac[0] != 0x00 || mac[1] != 0x00 || mac[2] != 0x5e || mac[3] != 0x00)
 		return false;
