@@ -79,7 +79,7 @@ func (mon *monitor) resync() error {
 	if err != nil {
 		return err
 	}
-	mon.f.nameByProgram.Clear()
+	mon.f.nameCache.keepOnly(nil)
 	var event AttachEvent
 	changed := len(mon.devices) == 0
 	present := map[int]bool{}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"net/netip"
+	"sync"
 	"time"
 
 	"github.com/vishvananda/netlink"
@@ -15,9 +16,15 @@ import (
 // This file has queries for one object or one interface. Their counterparts in package net and in
 // vishvananda/netlink list every object of the host and filter the list afterwards.
 
-// With calls f with a NETLINK_ROUTE socket in the calling thread's network namespace.
+// receiveBuffers holds the buffers of With, which periodic checks call about once a second.
+var receiveBuffers = sync.Pool{New: func() any { return new(receiveBuffer) }}
+
+// With calls f with a NETLINK_ROUTE socket in the calling thread's network namespace. Neither the
+// socket nor the bytes of a reply may be used after f returns.
 func With(f func(*Conn) error) error {
-	c, err := Open(unix.NETLINK_ROUTE)
+	buf := receiveBuffers.Get().(*receiveBuffer)
+	defer receiveBuffers.Put(buf)
+	c, err := open(unix.NETLINK_ROUTE, buf)
 	if err != nil {
 		return err
 	}
