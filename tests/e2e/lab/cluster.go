@@ -69,6 +69,7 @@ type ClusterOptions struct {
 	SecondNetwork  bool          // also connect the nodes by eth1, and set `second_network`
 	HTTP           bool          // serve `http` on HTTPPort on each node
 	Nice           int           // niceness of the daemons, as for `nice -n`; see PackagedNice
+	TimerSlack     time.Duration // of the daemons; see PackagedTimerSlack
 	// How long one owner must serve for the cluster to be healthy; default 2 s.
 	StablePeriod   time.Duration
 	ClientInterval time.Duration // between client datagrams; default DefaultPeriod
@@ -181,6 +182,7 @@ func (c *Cluster) NewNode(name string, i int) (*Node, error) {
 		privateMounts: c.opt.PrivateMounts,
 		syncDelay:     c.opt.SyncDelay,
 		Nice:          c.opt.Nice,
+		TimerSlack:    c.opt.TimerSlack,
 		Config:        filepath.Join(c.Lab.dir, name+".yaml"),
 		Socket:        filepath.Join(c.Lab.dir, name+".sock"),
 		Data:          filepath.Join(c.Lab.dir, name),

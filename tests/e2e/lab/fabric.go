@@ -204,13 +204,14 @@ func (f *Fabric) makeNodes(l *Lab, binary string, hosts map[string]*Host) error 
 		v4, v6 := linkAddrs(i + 1)
 		base := filepath.Join(l.dir, "fabric-"+name)
 		n := &Node{
-			Name:   name,
-			Host:   h,
-			Config: base + ".yaml",
-			Socket: base + ".sock",
-			Data:   base + ".data",
-			Binary: binary,
-			Nice:   PackagedNice,
+			Name:       name,
+			Host:       h,
+			Config:     base + ".yaml",
+			Socket:     base + ".sock",
+			Data:       base + ".data",
+			Binary:     binary,
+			Nice:       PackagedNice,
+			TimerSlack: PackagedTimerSlack,
 		}
 		// The priority of n1 makes the group move from one leaf to the other.
 		config := fmt.Sprintf(`cluster: fabric

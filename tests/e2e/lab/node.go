@@ -16,15 +16,16 @@ import (
 
 // A Node is one member of a Cluster or a Pair.
 type Node struct {
-	Name   string
-	Host   *Host
-	Config string   // path of the configuration file
-	Socket string   // path of the API socket
-	Data   string   // path of the data_dir
-	Binary string   // path of the program that the next Start runs
-	Nice   int      // niceness of the daemon
-	Env    []string // added to the environment of the daemon
-	Disk   *Disk    // nil unless ClusterOptions.Disks is set
+	Name       string
+	Host       *Host
+	Config     string        // path of the configuration file
+	Socket     string        // path of the API socket
+	Data       string        // path of the data_dir
+	Binary     string        // path of the program that the next Start runs
+	Nice       int           // niceness of the daemon
+	TimerSlack time.Duration // of the daemon; see Command
+	Env        []string      // added to the environment of the daemon
+	Disk       *Disk         // nil unless ClusterOptions.Disks is set
 
 	privateMounts bool
 	syncDelay     time.Duration // see ClusterOptions.SyncDelay
@@ -44,6 +45,7 @@ func (n *Node) Start() error {
 		PrivateMounts: n.privateMounts,
 		Memory:        n.memory,
 		Nice:          n.Nice,
+		TimerSlack:    n.TimerSlack,
 	})
 	if err != nil {
 		return err

@@ -24,7 +24,7 @@ func (l *Lab) NewPair(binary string) (*Pair, error) {
 		}
 		base := filepath.Join(l.dir, h.Name)
 		p.Nodes[i] = &Node{
-			Name: h.Name, Host: h, Binary: binary, Nice: PackagedNice,
+			Name: h.Name, Host: h, Binary: binary, Nice: PackagedNice, TimerSlack: PackagedTimerSlack,
 			Config: base + ".yaml", Socket: base + ".sock", Data: base,
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"strconv"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -47,4 +48,14 @@ func withOriginalPriority(start func() error) error {
 		return fmt.Errorf("lower the priority of the thread: %w", err)
 	}
 	return errors.Join(start(), unix.Setpriority(unix.PRIO_PROCESS, 0, *originalNice+PackagedNice))
+}
+
+// withTimerSlack calls start, so that the process that it starts inherits slack, unless slack is zero.
+// The calling goroutine must be locked to its thread.
+func withTimerSlack(slack time.Duration, start func() error) error {
+	set := func(d time.Duration) error { return unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(d), 0, 0, 0) }
+	if err := set(slack); err != nil {
+		return fmt.Errorf("set the timer slack of the thread: %w", err)
+	}
+	return errors.Join(start(), set(0)) // zero restores the thread's default
 }

@@ -21,6 +21,10 @@ import (
 // for a fair comparison.
 const PackagedNice = -10
 
+// PackagedTimerSlack is the unit's TimerSlackNSec. With the kernel's default, an idle daemon wakes up
+// more often than it does on a user's host.
+const PackagedTimerSlack = 500 * time.Microsecond
+
 // A Command describes a process to start on a host.
 type Command struct {
 	Name string   // output is appended to DIR/HOST-NAME.log
@@ -29,7 +33,8 @@ type Command struct {
 	// PrivateMounts starts the process through `ip netns exec`, which gives it a private mount
 	// namespace with a fresh /sys and no bpffs mount.
 	PrivateMounts bool
-	Nice          int // added to the test process's original niceness
+	Nice          int           // added to the test process's original niceness
+	TimerSlack    time.Duration // zero for that of the test process
 	// Memory is the cgroup to start the process in. If it is nil, the process inherits the test
 	// process's cgroup.
 	Memory *MemoryCgroup
@@ -90,7 +95,8 @@ func (l *Lab) start(ns *netns, c Command) (*Process, error) {
 	if l.closed {
 		return nil, errClosed
 	}
-	if err := ns.do(func() error { return withOriginalPriority(p.cmd.Start) }); err != nil {
+	start := func() error { return withOriginalPriority(p.cmd.Start) }
+	if err := ns.do(func() error { return withTimerSlack(c.TimerSlack, start) }); err != nil {
 		return nil, fmt.Errorf("start %s: %w", p.Name, err)
 	}
 	l.procs = append(l.procs, p)

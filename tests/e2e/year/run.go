@@ -49,6 +49,16 @@ func (s *Site) Run(ctx context.Context, e Event, c Conditions) (Result, error) {
 	return result, s.Probe.Err()
 }
 
+// StartIdle starts quorate without an event, and returns the daemons of the owner and the standby.
+// The owner is also the Raft leader. The client has stopped when StartIdle returns.
+func (s *Site) StartIdle(ctx context.Context) (ownerDaemon, standbyDaemon *lab.Process, err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer s.client.running.Wait()
+	defer cancel()
+	err = s.prepare(ctx, Conditions{Leader: s.hosts[owner].Name})
+	return s.hosts[owner].daemon, s.hosts[standby].daemon, err
+}
+
 // prepare starts the daemons and the client, and returns when the event is due.
 func (s *Site) prepare(ctx context.Context, c Conditions) error {
 	if err := errors.Join(s.startDaemons(ctx), s.client.start(ctx, s.clientHost)); err != nil {

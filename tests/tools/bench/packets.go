@@ -23,6 +23,7 @@ const (
 	trafficToVIP     = "answers on the VIP"
 	trafficToNode    = "answers on its own address"
 	trafficForwarded = "forwards"
+	ipv6Suffix       = ", IPv6"
 
 	statefulFirewall = `table inet firewall {
 	chain input { type filter hook input priority 0; ct state established accept; }
@@ -34,8 +35,12 @@ const (
 var (
 	// packetContenders begins with the host to which the others are compared.
 	packetContenders = []string{namePlain, nameQuorate, nameWithVRRP, nameKeepalived, nameFirewall}
-	trafficKinds     = []string{trafficToVIP, trafficToNode, trafficForwarded}
-	backendAddr      = netip.MustParseAddr("10.80.0.2")
+	trafficKinds     = []string{
+		trafficToVIP, trafficToNode, trafficForwarded,
+		trafficToVIP + ipv6Suffix, trafficToNode + ipv6Suffix, trafficForwarded + ipv6Suffix,
+	}
+	backendIPv4 = netip.MustParseAddr("10.80.0.2")
+	backendIPv6 = netip.MustParseAddr("2001:db8:80::2")
 )
 
 // A packetCost compares a contender with the plain host, for one kind of traffic.
@@ -139,24 +144,35 @@ func (s *packetSite) start(ctx context.Context, who, binary string) error {
 	if _, err := client.ScanARP(waitCtx, []netip.Addr{lab.VIP4.Addr()}, lab.MAC{}); err != nil {
 		return err
 	}
+	// The pause lets the IPv6 VIP come up too, and lets quorate attach the fence to the backend's link.
+	if err := lab.Sleep(ctx, stablePeriod); err != nil {
+		return err
+	}
 	for kind, server := range map[string]endpoint{
-		trafficToVIP:     {host, lab.VIP4.Addr()},
-		trafficToNode:    {host, host.IPv4},
-		trafficForwarded: {backend, backendAddr},
+		trafficToVIP:                  {host, lab.VIP4.Addr()},
+		trafficToNode:                 {host, host.IPv4},
+		trafficForwarded:              {backend, backendIPv4},
+		trafficToVIP + ipv6Suffix:     {host, lab.VIP6.Addr()},
+		trafficToNode + ipv6Suffix:    {host, host.IPv6},
+		trafficForwarded + ipv6Suffix: {backend, backendIPv6},
 	} {
-		flow, err := openUDPFlow(endpoint{client, client.IPv4}, server)
+		source := endpoint{client, client.IPv4}
+		if server.addr.Is6() {
+			source.addr = client.IPv6
+		}
+		flow, err := openUDPFlow(source, server)
 		if err != nil {
 			return err
 		}
 		s.flows[kind] = flow
 	}
-	return lab.Sleep(ctx, stablePeriod) // lets quorate attach the fence to the backend's link
+	return nil
 }
 
-// startOwner returns the contender's host, which holds the VIP or is about to.
+// startOwner returns the contender's host, which holds the VIPs or is about to.
 func (s *packetSite) startOwner(ctx context.Context, who, binary string) (*lab.Host, error) {
 	if who == nameQuorate || who == nameWithVRRP {
-		return s.startQuorate(ctx, lab.ClusterOptions{Binary: binary, WithoutVRRP: who == nameQuorate})
+		return s.startQuorate(ctx, lab.ClusterOptions{Binary: binary, IPv6: true, WithoutVRRP: who == nameQuorate})
 	}
 	h, err := s.lab.AddHost("owner", 1)
 	if err != nil {
@@ -165,7 +181,7 @@ func (s *packetSite) startOwner(ctx context.Context, who, binary string) (*lab.H
 	switch who {
 	case nameKeepalived:
 		_, err := h.StartKeepalived(lab.KeepalivedOptions{
-			Priority: 150, VRID: lab.VRID, Interval: defaultAdvert, VIPs: []netip.Prefix{lab.VIP4},
+			Priority: 150, VRID: lab.VRID, Interval: defaultAdvert, VIPs: []netip.Prefix{lab.VIP4, lab.VIP6},
 		})
 		return h, err
 	case nameFirewall:
@@ -173,7 +189,7 @@ func (s *packetSite) startOwner(ctx context.Context, who, binary string) (*lab.H
 			return nil, err
 		}
 	}
-	return h, runIP(h, fmt.Sprintf("addr add %s dev eth0", lab.VIP4))
+	return h, runIP(h, fmt.Sprintf("addr add %s dev eth0", lab.VIP4), fmt.Sprintf("addr add %s dev eth0 nodad", lab.VIP6))
 }
 
 // startQuorate forms a cluster, and returns the owner's host.
@@ -190,6 +206,7 @@ func (s *packetSite) startQuorate(ctx context.Context, opt lab.ClusterOptions) (
 	}
 	c.Client.Close()
 	c.Probes4[0].Close()
+	c.Probes6[0].Close()
 	owner, err := c.Owner(ctx)
 	if err != nil {
 		return nil, err
@@ -197,20 +214,23 @@ func (s *packetSite) startQuorate(ctx context.Context, opt lab.ClusterOptions) (
 	return owner.Host, nil
 }
 
-// addBackend creates a host with backendAddr, which client reaches through router.
+// addBackend creates a host with backendIPv4 and backendIPv6, which client reaches through router.
 func addBackend(router, client *lab.Host) (*lab.Host, error) {
 	backend, err := router.Lab().AddDetachedHost("backend")
 	if err != nil {
 		return nil, err
 	}
-	gateway := backendAddr.Prev().String()
+	gateway4, gateway6 := backendIPv4.Prev().String(), backendIPv6.Prev().String()
 	return backend, errors.Join(
 		setSysctl(router, "net/ipv4/ip_forward", "1"),
+		setSysctl(router, "net/ipv6/conf/all/forwarding", "1"),
 		runIP(router, "link add eth2 up type veth peer name eth0 netns "+backend.Namespace(),
-			"addr add "+gateway+"/24 dev eth2"),
-		runIP(backend, "link set eth0 up", fmt.Sprintf("addr add %s/24 dev eth0", backendAddr),
-			"route add default via "+gateway),
-		runIP(client, fmt.Sprintf("route add %s via %s", backendAddr, router.IPv4)),
+			"addr add "+gateway4+"/24 dev eth2", "addr add "+gateway6+"/64 dev eth2 nodad"),
+		runIP(backend, "link set eth0 up",
+			fmt.Sprintf("addr add %s/24 dev eth0", backendIPv4), "route add default via "+gateway4,
+			fmt.Sprintf("addr add %s/64 dev eth0 nodad", backendIPv6), "route add ::/0 via "+gateway6),
+		runIP(client, fmt.Sprintf("route add %s via %s", backendIPv4, router.IPv4),
+			fmt.Sprintf("route add %s via %s", backendIPv6, router.IPv6)),
 	)
 }
 

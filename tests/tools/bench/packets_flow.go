@@ -12,7 +12,7 @@ import (
 	"github.com/quorate/quorate/tests/e2e/lab"
 )
 
-// An endpoint is an IPv4 address of a host.
+// An endpoint is an address of a host.
 type endpoint struct {
 	host *lab.Host
 	addr netip.Addr
@@ -39,9 +39,13 @@ func openUDPFlow(client, server endpoint) (*udpFlow, error) {
 
 // addSocket opens a socket on a free port of e, and returns the socket's address.
 func (f *udpFlow) addSocket(e endpoint) (unix.Sockaddr, error) {
+	family, local := unix.AF_INET6, unix.Sockaddr(&unix.SockaddrInet6{Addr: e.addr.As16()})
+	if e.addr.Is4() {
+		family, local = unix.AF_INET, &unix.SockaddrInet4{Addr: e.addr.As4()}
+	}
 	var fd int
 	err := e.host.Do(func() (err error) {
-		fd, err = unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
+		fd, err = unix.Socket(family, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
 		return err
 	})
 	if err != nil {
@@ -51,7 +55,7 @@ func (f *udpFlow) addSocket(e endpoint) (unix.Sockaddr, error) {
 	if err := unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &unix.Timeval{Sec: 5}); err != nil {
 		return nil, err
 	}
-	if err := unix.Bind(fd, &unix.SockaddrInet4{Addr: e.addr.As4()}); err != nil {
+	if err := unix.Bind(fd, local); err != nil {
 		return nil, err
 	}
 	return unix.Getsockname(fd)
@@ -78,7 +82,7 @@ func (f *udpFlow) timeBatch() (time.Duration, error) {
 
 // exchange sends and receives packets in alternating directions.
 func (f *udpFlow) exchange(packets int) error {
-	var payload [18]byte // fills the smallest Ethernet frame
+	var payload [18]byte // fills the smallest Ethernet frame in IPv4
 	for i := range packets {
 		from, to := f.sockets[i%2], f.sockets[1-i%2]
 		if _, err := unix.Write(from, payload[:]); err != nil {

@@ -74,6 +74,7 @@ func (s *site) startQuorate(ctx context.Context, b *benchmark, c pauseContender)
 	cluster, err := lab.NewCluster(ctx, s.lab, lab.ClusterOptions{
 		Binary:         b.binary,
 		Nice:           lab.PackagedNice,
+		TimerSlack:     lab.PackagedTimerSlack,
 		StablePeriod:   stablePeriod,
 		ExtraGroupKeys: c.groupKeys,
 		ClientInterval: time.Second, // the lab's UDP client is not evaluated here

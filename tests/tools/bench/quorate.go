@@ -82,6 +82,7 @@ func (b *benchmark) startPreparedCluster(
 	}
 	opt.Binary = b.binary
 	opt.Nice = lab.PackagedNice
+	opt.TimerSlack = lab.PackagedTimerSlack
 	opt.StablePeriod = stablePeriod
 	c, err := lab.NewCluster(ctx, l, opt)
 	if err != nil {

@@ -147,13 +147,17 @@ func (r *report) idleTable() string {
 		title, who string
 		heartbeat  time.Duration
 	}{
-		{nameQuorate, nameQuorate, baseHeartbeat},
-		{"keepalived, 80 ms adverts", nameKeepalived, baseHeartbeat},
+		{namePair, namePair, defaultAdvert},
 		{"keepalived, default", nameKeepalived, defaultAdvert},
+		{"quorate, `lease: 250ms`", nameQuorate, baseHeartbeat},
+		{"keepalived, 80 ms adverts", nameKeepalived, baseHeartbeat},
 	}
 	rows := [][]string{{"Groups", "Product", "Owner", "Standby"}}
 	for _, n := range idleGroups {
 		for _, p := range products {
+			if p.who == namePair && n > 1 {
+				continue // not measured
+			}
 			owner := r.idleCell(p.who, "idle owner", p.heartbeat, n)
 			standby := r.idleCell(p.who, "idle others", p.heartbeat, n)
 			rows = append(rows, []string{strconv.Itoa(n), p.title, owner, standby})
