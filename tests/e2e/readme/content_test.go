@@ -51,7 +51,8 @@ func TestFiguresMatchBenchmarks(t *testing.T) {
 			"With adverts every 80 ms: $2, or $3 with tuned",
 		},
 		{"Failover time", `fails or is partitioned +\|` + duration, "With the lease of 250 ms: $1 |"},
-		{"CPU and memory usage", `\| 1 +\| quorate +\|` + usage, "| $1, $2 |"},
+		{"CPU and memory usage", `\| 1 +\| quorate, pair with .lease: 3s. +\|` + usage, "| $1, $2 in a pair with a lease of 3 s"},
+		{"CPU and memory usage", `\| 1 +\| quorate, .lease: 250ms. +\|` + usage, "With the lease of 250 ms: $1 |"},
 		{"CPU and memory usage", `\| 1 +\| keepalived, default +\|` + usage, "| $1, $2 by default"},
 		{"CPU and memory usage", `\| 1 +\| keepalived, 80 ms adverts +\|` + usage, "With adverts every 80 ms: $1 |"},
 	} {
