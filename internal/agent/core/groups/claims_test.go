@@ -2,6 +2,7 @@ package groups_test
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -105,6 +106,18 @@ func TestClaimIsReportedAndDefended(t *testing.T) {
 	if v := s.VIP(); len(v.Claims) != 1 || v.Problem != "" {
 		t.Errorf("a minute after the last claim: claims %+v and problem %q, want the record without a problem",
 			v.Claims, v.Problem)
+	}
+}
+
+// After a pause, the daemon can read the new owner's announcement before it notices that its lease has
+// expired. That announcement is no conflict.
+func TestClaimAfterExpiryIsIgnored(t *testing.T) {
+	s := newQuietOwner(t, withoutVRRP)
+	s.Now = s.Now.Add(time.Minute)
+	for _, entry := range coretest.Effects[Log](s.ReceiveClaim()) {
+		if strings.Contains(entry.Text, "address conflict") {
+			t.Errorf("a claim after the lease expired logged %q, want no conflict", entry.Text)
+		}
 	}
 }
 
