@@ -50,7 +50,7 @@ func withOriginalPriority(start func() error) error {
 	return errors.Join(start(), unix.Setpriority(unix.PRIO_PROCESS, 0, *originalNice+PackagedNice))
 }
 
-// withTimerSlack calls start, so that the process that it starts inherits slack, unless slack is zero.
+// withTimerSlack calls start, whose new process inherits slack. Zero leaves the slack unchanged.
 // The calling goroutine must be locked to its thread.
 func withTimerSlack(slack time.Duration, start func() error) error {
 	set := func(d time.Duration) error { return unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(d), 0, 0, 0) }
