@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/internal/util/cputime"
+	"github.com/quorate/quorate/internal/util/sockaddr"
 	"github.com/quorate/quorate/tests/e2e/lab"
 )
 
@@ -39,9 +40,9 @@ func openUDPFlow(client, server endpoint) (*udpFlow, error) {
 
 // addSocket opens a socket on a free port of e, and returns the socket's address.
 func (f *udpFlow) addSocket(e endpoint) (unix.Sockaddr, error) {
-	family, local := unix.AF_INET6, unix.Sockaddr(&unix.SockaddrInet6{Addr: e.addr.As16()})
+	family := unix.AF_INET6
 	if e.addr.Is4() {
-		family, local = unix.AF_INET, &unix.SockaddrInet4{Addr: e.addr.As4()}
+		family = unix.AF_INET
 	}
 	var fd int
 	err := e.host.Do(func() (err error) {
@@ -55,7 +56,7 @@ func (f *udpFlow) addSocket(e endpoint) (unix.Sockaddr, error) {
 	if err := unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &unix.Timeval{Sec: 5}); err != nil {
 		return nil, err
 	}
-	if err := unix.Bind(fd, local); err != nil {
+	if err := unix.Bind(fd, sockaddr.From(netip.AddrPortFrom(e.addr, 0))); err != nil {
 		return nil, err
 	}
 	return unix.Getsockname(fd)
