@@ -14,60 +14,54 @@ import (
 // a standby better than the owner. A standby therefore claims a LAN only with proof: it reaches the LAN,
 // and has done so for long enough that the owner would have noticed a common repair.
 
-// A proof tracks whether a port has shown that it reaches its LAN.
-type proof struct {
-	reachedSince election.Instant // zero while the LAN is not reached
-	everReached  bool
-	// interrupted is true if the LAN was missed for another reason than the wait for the first
-	// hellos after a start or a pause. It ends once the LAN has been reached for hello.LostAfter.
-	interrupted bool
-	// missing is true while the LAN is not reached, although another node, reachable or not, has
-	// reported it. recent is true for hello.LostAfter after the LAN has been reached, unless that was an
-	// ordinary start or a pause, after which the groups must keep their routine reports.
-	missing, recent bool
-	// uninformed is true after a start, until the first hellos arrive or are overdue. On a LAN that is not
-	// one of two networks, it ends with the first report of another host, because no majority can be lost there.
-	uninformed bool
-	// awaitsFirstHello is true after a start while another node has confirmed the LAN and this node has
-	// not, for up to firstHelloWait.
-	awaitsFirstHello bool
+// A proof grades the evidence that a port reaches its LAN.
+type proof uint8
+
+const (
+	sufficient proof = iota // the port has proof, or needs none because no other node has reported the LAN
+	missing                 // the port does not reach the LAN
+	recent                  // the port reaches the LAN, but has not settled after a fault of its own or of an owner
+)
+
+// proofOf returns the proof of a port in the given state. Unlike in contactOf, the report of a node that
+// is now unreachable counts too. After an ordinary start or a pause the proof is sufficient at once,
+// because the groups must keep their routine reports.
+func (m *Monitor) proofOf(p *port, state hello.State) proof {
+	hasReported := func(n fsm.Node) bool { return slices.Contains(m.shared.Peer(n.ID).SharedLANs, p.LAN) }
+	ownerLacksLAN := func(n fsm.Node) bool { return m.shared.OwnsUnfitGroup(n.ID, election.UnfitNoLAN) }
+	reached := core.IsLANReached(state)
+	switch {
+	case reached && m.hasSettled(p), !m.shared.AnyOtherNode(hasReported):
+		return sufficient
+	case !reached:
+		return missing
+	case p.history.hasFault(), m.shared.AnyOtherNode(ownerLacksLAN):
+		return recent
+	}
+	return sufficient
+}
+
+// awaitsFirstResult reports whether a port's first hellos have neither arrived nor timed out.
+func (p *port) awaitsFirstResult(state hello.State) bool {
+	return state == hello.Unconfirmed && !p.history.wasConfirmed()
+}
+
+// isUninformed reports whether a node that has just started could not yet know of a fault of the port.
+// Such a node must not preempt a working owner. On a LAN that is not one of two networks, the first
+// report of another host is enough, because no majority can be lost there.
+func (m *Monitor) isUninformed(p *port, state hello.State) bool {
+	isKnown := func(n fsm.Node) bool { return n.Role == fsm.Member && m.shared.Peer(n.ID).ReportedAt != 0 }
+	return p.awaitsFirstResult(state) && (len(m.networksOf(p)) > 0 || !m.shared.AnyOtherNode(isKnown))
 }
 
 // firstHelloWait is how much later than its peer a node can confirm a working LAN: with the peer's next
 // hello, plus a margin for delays.
 const firstHelloWait = 3 * hello.Interval / 2
 
-// updateProof updates the proof of a port in the given state, and reports whether that may have changed
-// the result of isUnproven or mayBeFirstOwner.
-func (m *Monitor) updateProof(p *port, state hello.State) (changed bool) {
-	f := &p.proof
-	reached := core.IsLANReached(state)
-	switch {
-	case !reached:
-		f.reachedSince = 0
-		f.interrupted = f.interrupted || f.everReached && !p.resuming || state == hello.Lost
-	case f.reachedSince == 0:
-		f.reachedSince = m.shared.Now
-	case f.everReached && m.shared.Since(f.reachedSince) >= hello.LostAfter:
-		f.interrupted = false
-	}
-	// A majority stands in for the hellos only while a path is down, as it briefly is after a start.
-	f.everReached = f.everReached || core.IsLANReached(p.result.State)
-	hasReported := func(n fsm.Node) bool { return slices.Contains(m.shared.Peer(n.ID).SharedLANs, p.LAN) }
-	isKnown := func(n fsm.Node) bool { return n.Role == fsm.Member && m.shared.Peer(n.ID).ReportedAt != 0 }
-	ownerLacksLAN := func(n fsm.Node) bool { return m.shared.OwnsUnfitGroup(n.ID, election.UnfitNoLAN) }
-	isStarting := state == hello.Unconfirmed && !f.everReached
-	uninformed := isStarting && (len(m.networksOf(p)) > 0 || !m.shared.AnyOtherNode(isKnown))
-	missing := !reached && m.shared.AnyOtherNode(hasReported)
-	recent := reached && m.shared.Since(f.reachedSince) < hello.LostAfter && m.shared.AnyOtherNode(hasReported)
-	recent = recent && (f.interrupted || m.shared.AnyOtherNode(ownerLacksLAN))
-	awaits := isStarting && p.peersSince != 0 && m.shared.Since(p.peersSince) < firstHelloWait
-	changed = missing != f.missing || uninformed != f.uninformed || recent != f.recent || awaits != f.awaitsFirstHello
-	f.awaitsFirstHello = awaits
-	f.missing = missing
-	f.uninformed = uninformed
-	f.recent = recent
-	return changed
+// isFirstHelloDue reports whether a peer has confirmed the LAN so recently that a node that has just
+// started is merely second. See mayBeFirstOwner.
+func (m *Monitor) isFirstHelloDue(p *port, state hello.State) bool {
+	return p.awaitsFirstResult(state) && p.peersSince != 0 && m.shared.Since(p.peersSince) < firstHelloWait
 }
 
 // mayBeFirstOwner reports whether a port is good enough for a group that has never had an owner, although
@@ -75,7 +69,7 @@ func (m *Monitor) updateProof(p *port, state hello.State) (changed bool) {
 // priorities, and permanently so for a group without preempt.
 func (m *Monitor) mayBeFirstOwner(group string, p *port) bool {
 	_, wasAssigned := m.shared.State.Assignments[group]
-	return p.proof.awaitsFirstHello && !wasAssigned
+	return p.awaitsFirstHello && !wasAssigned
 }
 
 // hasHiddenPeer reports whether a node that has reported the port's LAN now reaches only other nodes.
@@ -104,9 +98,9 @@ func (m *Monitor) isUnproven(group string, p *port) bool {
 	if owner == m.shared.Self.ID || owner.IsZero() {
 		return false
 	}
-	if g := m.shared.Group(group); p.proof.uninformed && g != nil && g.Preempt.Yes {
+	if g := m.shared.Group(group); p.uninformed && g != nil && g.Preempt.Yes {
 		return true // the node would take the group from a working owner before it could doubt its LAN
 	}
 	ownerHasNoLAN := m.shared.Peer(owner).Groups[group].Unfit == election.UnfitNoLAN
-	return p.proof.missing || p.proof.recent && (p.proof.interrupted || ownerHasNoLAN)
+	return p.proof == missing || p.proof == recent && (p.history.hasFault() || ownerHasNoLAN)
 }
