@@ -30,19 +30,19 @@ type stalledLeader struct {
 // leader has only that network, the two nodes are now out of contact. The leader cannot learn that this
 // node's groups must move, and would hand over by itself only after 1.5 leases. This node therefore asks a
 // voter that reaches both of them to campaign. It asks only once, so that it cannot undo a later handover.
-func (c *Controller) maybeAskForLeader() {
-	s := c.shared
+func (h *handover) maybeAskForLeader() {
+	s := h.shared
 	if !s.FirstNetwork.CutOff {
-		c.askedForLeader = false
+		h.askedForLeader = false
 		return
 	}
 	needsLeader := s.OwnsAnyGroup(s.Self.ID) && !s.HasMutualContact(s.Leader.ID)
-	if c.askedForLeader || !feature.HandoverByContact.In(s.State.Level) || !needsLeader {
+	if h.askedForLeader || !feature.HandoverByContact.In(s.State.Level) || !needsLeader {
 		return
 	}
 	reachesLeader := func(id fsm.InstanceID) bool { return s.Contact(id, s.Leader.ID) != core.NoContact }
-	if next, ok := c.findSuccessor(c.shared.IsCaughtUp, reachesLeader); ok {
-		c.askedForLeader = true
+	if next, ok := h.findSuccessor(h.shared.IsCaughtUp, reachesLeader); ok {
+		h.askedForLeader = true
 		s.Emit(core.RequestCampaign{Node: next})
 	}
 }
@@ -52,51 +52,51 @@ func (c *Controller) maybeAskForLeader() {
 // entries from this node. The sign is an owner that falls silent while its log lags.
 // betterConnectedVoter would find a successor too, but only after the failure detector has waited
 // for a whole lease.
-func (c *Controller) successorOnFirstNetwork() (fsm.Node, bool) {
-	s := c.shared
+func (h *handover) successorOnFirstNetwork() (fsm.Node, bool) {
+	s := h.shared
 	if !s.FirstNetwork.CutOff || !feature.HandoverByContact.In(s.State.Level) {
 		return fsm.Node{}, false
 	}
 	isAhead := func(id fsm.InstanceID) bool { return slices.Contains(s.FirstNetwork.Ahead, id) }
 	isSilentOwner := func(n fsm.Node) bool {
-		isSilent := c.isLosingContact(n.ID) && s.HasMutualContact(n.ID)
+		isSilent := isLosingContact(s, n.ID) && s.HasMutualContact(n.ID)
 		return isSilent && !isAhead(n.ID) && s.OwnsAnyGroup(n.ID) && s.Peer(n.ID).LatestApplied < s.State.Index
 	}
 	if !s.AnyOtherNode(isSilentOwner) {
 		return fsm.Node{}, false
 	}
-	return c.findSuccessor(c.shared.IsCaughtUp, isAhead)
+	return h.findSuccessor(h.shared.IsCaughtUp, isAhead)
 }
 
 // maybeReplaceCutOffLeader replaces a leader that has given up a group, but fails to reassign it.
 // That happens if each of two networks passes only one direction between two nodes. Their datagrams
 // still arrive, so the leader looks alive, but they cannot open a connection for Raft. This node
 // then starts or requests an election, once per term.
-func (c *Controller) maybeReplaceCutOffLeader() {
-	s := c.shared
-	if c.stalled.term != s.Leader.Term {
-		c.stalled = stalledLeader{term: s.Leader.Term}
+func (h *handover) maybeReplaceCutOffLeader() {
+	s := h.shared
+	if h.stalled.term != s.Leader.Term {
+		h.stalled = stalledLeader{term: s.Leader.Term}
 	}
 	slot := slices.Index(s.VoterLog.Last.Voters, s.Self.ID)
 	// If this node's own disk has failed, it sees no new assignment under any leader, so a missing
 	// one proves nothing.
 	canJudge := s.DiskErr == nil && !s.FirstNetwork.CutOff && !s.Stopping
-	if slot < 0 || s.IsWitness(s.Self.ID) || !canJudge || !c.leaderOwnsCutOffGroup() {
-		c.stalled.since = 0
+	if slot < 0 || s.IsWitness(s.Self.ID) || !canJudge || !h.leaderOwnsCutOffGroup() {
+		h.stalled.since = 0
 		return
 	}
-	if c.stalled.since == 0 || c.stalled.index != s.State.Index { // moving many groups takes a while
-		c.stalled.since = s.Now
-		c.stalled.index = s.State.Index
+	if h.stalled.since == 0 || h.stalled.index != s.State.Index { // moving many groups takes a while
+		h.stalled.since = s.Now
+		h.stalled.index = s.State.Index
 	}
 	sync := s.SlowestSync()
 	delay := stalledLeaderDelay + protocol.CommitWait(sync) + time.Duration(slot)*election.CampaignTurn(sync)
-	if c.stalled.replaced || s.Since(c.stalled.since) < delay {
+	if h.stalled.replaced || s.Since(h.stalled.since) < delay {
 		return
 	}
-	c.stalled.replaced = true
+	h.stalled.replaced = true
 	// A voter that has the assignment would refuse this node its vote.
-	if next, ok := c.findSuccessor(s.HasAppliedMore); ok {
+	if next, ok := h.findSuccessor(s.HasAppliedMore); ok {
 		s.Emit(core.RequestCampaign{Node: next})
 		return
 	}
@@ -107,8 +107,8 @@ func (c *Controller) maybeReplaceCutOffLeader() {
 
 // leaderOwnsCutOffGroup reports whether the leader has recently reported that it is cut off from the
 // LAN of a group that it owns.
-func (c *Controller) leaderOwnsCutOffGroup() bool {
-	s := c.shared
+func (h *handover) leaderOwnsCutOffGroup() bool {
+	s := h.shared
 	return s.FirstNetwork.Degraded && s.HasRecentReport(s.Now, s.Leader.ID) &&
 		s.OwnsUnfitGroup(s.Leader.ID, election.UnfitCutOff)
 }

@@ -40,7 +40,7 @@ func (c *Controller) describeNode(id fsm.InstanceID) placement.Node {
 	n := placement.Node{
 		Alive:        s.IsAlive(id),
 		Unable:       s.UnableReason(s.Now, id),
-		LacksContact: c.lacksContact(id),
+		LacksContact: lacksContact(c.shared, id),
 		HeavyLoss:    c.hasHeavyLoss(id),
 		Heard:        s.ReceivesFrom(id),
 	}
@@ -78,8 +78,8 @@ func (c *Controller) describeNode(id fsm.InstanceID) placement.Node {
 
 // lacksContact reports whether this node is the leader, and renewals do not pass in both directions
 // between it and the given node.
-func (c *Controller) lacksContact(id fsm.InstanceID) bool {
-	return c.shared.Leader.Self && !c.shared.HasMutualContact(id)
+func lacksContact(s *core.NodeState, id fsm.InstanceID) bool {
+	return s.Leader.Self && !s.HasMutualContact(id)
 }
 
 // addReport adds the state of a group to n, unless the state is unremarkable.

@@ -107,16 +107,3 @@ func (m *membership) demoteVoter() bool {
 	m.shared.Emit(core.DemoteVoter{Node: n, Base: m.shared.VoterLog.Last})
 	return true
 }
-
-// successorForDemotion returns the voter that should take over because this node, the leader, is
-// the next to lose its vote. It passes over the voters that would hand the leadership straight back:
-// witnesses, and those with worse contacts.
-func (c *Controller) successorForDemotion() (fsm.Node, bool) {
-	if action, n := c.Members.nextVoteChange(); action != votes.Demote || n.ID != c.shared.Self.ID {
-		return fsm.Node{}, false
-	}
-	return c.findSuccessor(c.Members.canVote, func(id fsm.InstanceID) bool {
-		_, losses := c.compareContacts(id)
-		return !c.shared.IsWitness(id) && len(losses) == 0
-	})
-}
