@@ -27,7 +27,7 @@ func (c *controller) applyConfig(
 		pl = c.buildPlan(st, all)
 		groups := pl.desiredGroups()
 		c.logLimited("close the ports of new VIPs in advance", c.closeNewVIPs(ctx, st, groups))
-		if len(c.lateMembers) > 0 {
+		if len(c.writer.lateMembers) > 0 {
 			pl = c.buildPlan(st, all)
 			groups = pl.desiredGroups()
 		}
@@ -40,8 +40,8 @@ func (c *controller) applyConfig(
 		})
 		if applyErr == nil {
 			logApplied(a, len(groups))
-			c.appliedConfig = text
-			c.appliedRevision = a.Revision
+			c.writer.appliedConfig = text
+			c.writer.appliedRevision = a.Revision
 			return pl, nil
 		}
 		err = applyErr

@@ -55,8 +55,8 @@ func (c *stateCache) arpInterfaces(member string) map[netip.Addr][]string {
 // port conflicts on this host.
 func (c *controller) updateFirewall(ctx context.Context, st nodestatus.Status) error {
 	c.watchedState.refresh(c.stateConfigMap)
-	maps.DeleteFunc(c.lateMembers, func(member string, _ lateMember) bool {
-		return !c.isLeader.Load() || !hasMember(st, member) || c.watchedState.confirmedBy(member) == c.state.Close.ID
+	maps.DeleteFunc(c.writer.lateMembers, func(member string, _ lateMember) bool {
+		return !c.isLeader.Load() || !hasMember(st, member) || c.watchedState.confirmedBy(member) == c.writer.state.Close.ID
 	})
 	err := c.fulfillRequest(ctx, st, c.watchedState.request)
 	c.logLimited("publish the port conflicts on this node", c.publishConflicts(ctx, st))
@@ -123,29 +123,29 @@ func (c *controller) closeNewVIPs(ctx context.Context, st nodestatus.Status, gro
 	all := slicesx.Map(groups, func(g group) netip.Addr { return g.addr })
 	added := slicesx.Filter(all, func(a netip.Addr) bool { return configured[a].Name == "" })
 	slices.SortFunc(added, netip.Addr.Compare)
-	last := c.state.Close
+	last := c.writer.state.Close
 	if len(added) == 0 {
 		if last.Revision >= st.Revision {
 			// The VIPs were refused, perhaps because they belong to another program. Withdraw them.
-			c.state.Close = firewall.CloseRequest{ID: last.ID, Revision: st.Revision}
+			c.writer.state.Close = firewall.CloseRequest{ID: last.ID, Revision: st.Revision}
 		}
 		return nil
 	}
 	if last.Revision != st.Revision || !slices.Equal(last.VIPs, added) {
-		c.state.Close = firewall.CloseRequest{ID: rand.Text(), VIPs: added, Revision: st.Revision}
+		c.writer.state.Close = firewall.CloseRequest{ID: rand.Text(), VIPs: added, Revision: st.Revision}
 	}
 	if err := c.writeState(ctx); err != nil {
 		return err
 	}
-	err := c.fulfillRequest(ctx, st, c.state.Close)
+	err := c.fulfillRequest(ctx, st, c.writer.state.Close)
 	for _, member := range c.awaitConfirmations(ctx, st) {
-		previous, wasLate := c.lateMembers[member]
+		previous, wasLate := c.writer.lateMembers[member]
 		if !wasLate {
 			slog.Warn("the controller on a node has not closed the ports of new VIPs; they avoid that node",
 				"node", member)
 		}
 		earlier := slicesx.Filter(all, func(a netip.Addr) bool { return previous.vips[a] })
-		c.lateMembers[member] = lateMember{c.watchedState.confirmedBy(member), slicesx.Set(append(earlier, added...))}
+		c.writer.lateMembers[member] = lateMember{c.watchedState.confirmedBy(member), slicesx.Set(append(earlier, added...))}
 	}
 	return err
 }
@@ -161,13 +161,13 @@ func (c *controller) awaitConfirmations(ctx context.Context, st nodestatus.Statu
 		}
 	}
 	isExpected := func(member string) bool {
-		late, wasLate := c.lateMembers[member]
+		late, wasLate := c.writer.lateMembers[member]
 		return !wasLate || late.confirmed != c.watchedState.confirmedBy(member)
 	}
 	for {
 		c.watchedState.refresh(c.stateConfigMap)
 		missing = slicesx.Filter(missing, func(m string) bool {
-			return c.watchedState.confirmedBy(m) != c.state.Close.ID
+			return c.watchedState.confirmedBy(m) != c.writer.state.Close.ID
 		})
 		if ctx.Err() != nil || !slices.ContainsFunc(missing, isExpected) {
 			return missing

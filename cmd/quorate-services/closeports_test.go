@@ -19,7 +19,7 @@ import (
 func (c *controller) setConfirmations(t *testing.T, members ...string) {
 	cm := &corev1.ConfigMap{Data: map[string]string{}}
 	for _, m := range members {
-		cm.Data[confirmationPrefix+m] = c.state.Close.ID
+		cm.Data[confirmationPrefix+m] = c.writer.state.Close.ID
 	}
 	c.stateConfigMap = &optionalCache{newStore(), func() bool { return true }}
 	must.Do(t, c.stateConfigMap.Add(cm))
@@ -28,7 +28,7 @@ func (c *controller) setConfirmations(t *testing.T, members ...string) {
 func TestAwaitConfirmations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newController()
-		c.state.Close.ID = "latest"
+		c.writer.state.Close.ID = "latest"
 		c.setConfirmations(t, "n1")
 		st := must.Get(new(fakeDaemon).Status(t.Context()))(t)
 		st.Members[2].Alive = false
@@ -38,7 +38,7 @@ func TestAwaitConfirmations(t *testing.T) {
 			if took := time.Since(start).Round(time.Second); took != want || !slices.Equal(missing, []string{"n2"}) {
 				t.Errorf("awaitConfirmations() = %v after %v, want [n2] after %v", missing, took, want)
 			}
-			c.lateMembers["n2"] = lateMember{}
+			c.writer.lateMembers["n2"] = lateMember{}
 		}
 	})
 }
@@ -47,8 +47,8 @@ func TestNewVIPAvoidsLateMember(t *testing.T) {
 	f := newFixture(t)
 	old := f.addService("old", 80)
 	f.settle()
-	f.state.Close.ID = "missed"
-	f.lateMembers["n2"] = lateMember{}
+	f.writer.state.Close.ID = "missed"
+	f.writer.lateMembers["n2"] = lateMember{}
 	f.setConfirmations(t, "n1", "n3")
 	groupsAtRequest := -1
 	f.syncFirewall = func(in firewall.Input) error {
@@ -95,7 +95,7 @@ func TestRefusedVIPIsWithdrawnFromRequest(t *testing.T) {
 	f.cluster.onHost = "10.0.0.210"
 	f.addService("web", 80).Spec.LoadBalancerIP = f.cluster.onHost
 	must.Do(t, f.pass())
-	if got := f.state.Close; got.ID == "" || len(got.VIPs) > 0 {
+	if got := f.writer.state.Close; got.ID == "" || len(got.VIPs) > 0 {
 		t.Errorf("request after the VIP was refused = %+v, want an ID and no VIPs", got)
 	}
 }

@@ -181,8 +181,8 @@ func TestRetiredPoolAssignsNothing(t *testing.T) {
 	f.expect(f.addService("new", 80), "[10.0.0.216] n1 True Answered")
 	must.Do(t, f.services.Delete(old))
 	f.settle()
-	if len(f.state.Retired) > 0 {
-		t.Errorf("retired pools after their last Service was deleted = %v, want none", f.state.Retired)
+	if len(f.writer.state.Retired) > 0 {
+		t.Errorf("retired pools after their last Service was deleted = %v, want none", f.writer.state.Retired)
 	}
 }
 

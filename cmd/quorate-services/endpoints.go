@@ -175,7 +175,7 @@ func (c *controller) followEndpoints(ctx context.Context, pl *plan, groups []gro
 		if len(targets) == 0 {
 			continue
 		}
-		since[g.name] = cmp.Or(c.misplacedSince[g.name], c.now())
+		since[g.name] = cmp.Or(c.writer.misplacedSince[g.name], c.now())
 		waited := c.now().Sub(since[g.name])
 		pending = pending || waited < waitTimeout
 		if len(since) > maxMovesPerPass {
@@ -187,7 +187,7 @@ func (c *controller) followEndpoints(ctx context.Context, pl *plan, groups []gro
 			load[g.owner]--
 		}
 	}
-	c.misplacedSince = since
+	c.writer.misplacedSince = since
 	return pending
 }
 

@@ -193,9 +193,9 @@ type explanation struct {
 func (p *statusPass) candidates(ctx context.Context, group string) []fsm.Candidate {
 	e, found := p.nextExplanations[group]
 	if !found {
-		e = p.explanations[group]
+		e = p.writer.explanations[group]
 	}
-	maxAge := time.Duration(len(p.explanations)-1) * 2 * pollInterval
+	maxAge := time.Duration(len(p.writer.explanations)-1) * 2 * pollInterval
 	if !p.explained && time.Since(e.fetched) >= maxAge {
 		p.explained = true
 		reply, err := p.daemon.Explain(ctx, group)

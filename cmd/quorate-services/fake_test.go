@@ -274,7 +274,7 @@ func (f *fixture) restart() {
 
 // pass runs one reconcile pass that also reads the pools.
 func (f *fixture) pass() error {
-	f.poolsRefreshed = time.Time{}
+	f.writer.poolsRefreshed = time.Time{}
 	_, err := f.runPass(f.t.Context())
 	return err
 }
@@ -284,8 +284,8 @@ func (f *fixture) settle() {
 	f.t.Helper()
 	for range 4 {
 		must.Do(f.t, f.pass())
-		for a := range f.downSince {
-			f.downSince[a] = time.Now().Add(-time.Hour)
+		for a := range f.writer.downSince {
+			f.writer.downSince[a] = time.Now().Add(-time.Hour)
 		}
 		f.age(time.Hour)
 	}

@@ -15,7 +15,7 @@ import (
 // arpInterfaces returns the interfaces to which the instance on a node confines a Service's VIP.
 func (f *fixture) arpInterfaces(s *corev1.Service, node string) string {
 	watched := &optionalCache{newStore(), func() bool { return true }}
-	must.Do(f.t, watched.Add(&corev1.ConfigMap{Data: map[string]string{stateKey: f.savedText}}))
+	must.Do(f.t, watched.Add(&corev1.ConfigMap{Data: map[string]string{stateKey: f.writer.savedText}}))
 	var cached stateCache
 	cached.refresh(watched)
 	return fmt.Sprint(cached.arpInterfaces(node)[service.PublishedAddrs(s)[0]])

@@ -52,8 +52,8 @@ func (c *controller) ineligibleMembers(st nodestatus.Status, s *planInput) map[n
 // recoveringMembers restarts the recoveryDelay of the members that are ineligible for the VIP a, and
 // returns the members that were passed over and whose delay has not ended.
 func (c *controller) recoveringMembers(a netip.Addr, members, ineligible []string) []string {
-	lastIneligible, known := c.passedOver[a]
-	if !known && c.state.LastResorts[a] {
+	lastIneligible, known := c.writer.passedOver[a]
+	if !known && c.writer.state.LastResorts[a] {
 		return members // another instance has passed some of them over
 	}
 	for m := range lastIneligible {
@@ -70,17 +70,17 @@ func (c *controller) recoveringMembers(a netip.Addr, members, ineligible []strin
 // recordPassedOver records the members that an applied plan passes over. The saved state gets only the
 // VIPs, because the members of each might not fit into a ConfigMap.
 func (c *controller) recordPassedOver(pl *plan) {
-	previous := c.passedOver
-	c.passedOver = map[netip.Addr]map[string]time.Time{}
-	c.state.LastResorts = map[netip.Addr]bool{}
+	previous := c.writer.passedOver
+	c.writer.passedOver = map[netip.Addr]map[string]time.Time{}
+	c.writer.state.LastResorts = map[netip.Addr]bool{}
 	for a, placed := range pl.placements {
 		if len(placed.passedOver) == 0 {
 			continue
 		}
-		c.state.LastResorts[a] = true
-		c.passedOver[a] = map[string]time.Time{}
+		c.writer.state.LastResorts[a] = true
+		c.writer.passedOver[a] = map[string]time.Time{}
 		for _, m := range placed.passedOver {
-			c.passedOver[a][m] = cmp.Or(previous[a][m], c.now())
+			c.writer.passedOver[a][m] = cmp.Or(previous[a][m], c.now())
 		}
 	}
 }

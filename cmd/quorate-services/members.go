@@ -51,12 +51,12 @@ func (c *controller) syncMembers(ctx context.Context, st nodestatus.Status) erro
 	}
 	addrs, gone := findDepartedMembers(st, c.nodesByMemberName(st))
 	gone = slices.DeleteFunc(gone, func(m nodestatus.MemberStatus) bool { return c.refusals[m.Instance].reason != "" })
-	if text := strings.Join(addrs, ","); text != c.publishedPeers {
+	if text := strings.Join(addrs, ","); text != c.writer.publishedPeers {
 		if err := c.applyObject(ctx, corev1.SchemeGroupVersion.WithResource("configmaps"), "ConfigMap",
 			bootstrap.MembersConfigMap, jsonObject{}, "data", jsonObject{"peers": text}); err != nil {
 			return err
 		}
-		c.publishedPeers = text
+		c.writer.publishedPeers = text
 	}
 	if len(gone) == 0 {
 		return nil

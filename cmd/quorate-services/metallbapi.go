@@ -78,7 +78,7 @@ func (c *controller) refreshPools(ctx context.Context, vips []netip.Addr) error 
 	}
 	if err != nil {
 		// Pools from flags work without any access to the MetalLB resources.
-		c.poolsKnown = c.poolsKnown || len(c.pools) > 0 && apierrors.IsForbidden(err)
+		c.writer.poolsKnown = c.writer.poolsKnown || len(c.pools) > 0 && apierrors.IsForbidden(err)
 		return err
 	}
 	var misplaced []object.Warning
@@ -92,15 +92,15 @@ func (c *controller) refreshPools(ctx context.Context, vips []netip.Addr) error 
 		misplaced = append(misplaced, pool.NotApplied(o.GetKind(), &o, false, problem))
 		return false
 	}
-	c.poolObjects = slicesx.Filter(pools, trusted)
-	previous := c.state.Config
-	c.state.Config, c.poolWarnings = c.state.Update(pool.Decode[pool.IPAddressPool](c.poolObjects),
+	c.writer.poolObjects = slicesx.Filter(pools, trusted)
+	previous := c.writer.state.Config
+	c.writer.state.Config, c.writer.poolWarnings = c.writer.state.Update(pool.Decode[pool.IPAddressPool](c.writer.poolObjects),
 		pool.Decode[pool.L2Advertisement](slicesx.Filter(ads, trusted)), vips)
-	if !reflect.DeepEqual(previous, c.state.Config) {
+	if !reflect.DeepEqual(previous, c.writer.state.Config) {
 		clear(c.refusals) // the edit may be the fix that a condition asked for
 	}
-	c.poolWarnings = append(c.poolWarnings, misplaced...)
-	c.poolsKnown = true
+	c.writer.poolWarnings = append(c.writer.poolWarnings, misplaced...)
+	c.writer.poolsKnown = true
 	return nil
 }
 
@@ -182,7 +182,7 @@ func (pl *plan) poolUsage() (out []poolUsage) {
 // syncPoolStatuses writes the usage of each IPAddressPool to its status, in MetalLB's format.
 func (c *controller) syncPoolStatuses(ctx context.Context, usage []poolUsage) (err error) {
 	budget := maxWritesPerPass
-	for _, o := range c.poolObjects {
+	for _, o := range c.writer.poolObjects {
 		// An invalid pool has no usage, and therefore no available addresses.
 		u, _ := slicesx.Find(usage, func(u poolUsage) bool {
 			return u.namespace == o.GetNamespace() && u.name == o.GetName()
@@ -228,7 +228,7 @@ func (c *controller) syncL2Statuses(ctx context.Context, pl *plan) error {
 	g.SetLimit(maxConcurrentWrites)
 	budget := maxWritesPerPass
 	for _, cl := range pl.claims {
-		name, status := cl.l2Status(c.state.interfaceTable)
+		name, status := cl.l2Status(c.writer.state.interfaceTable)
 		if cl.owner == "" || obsolete[name] {
 			delete(obsolete, name)
 			continue

@@ -19,7 +19,7 @@ func TestL2StatusListsInterfaces(t *testing.T) {
 		f.putAdvertisement(tt.spec)
 		f.settle()
 		cl := &claim{svc: web, groupPrefix: groupNamePrefix(web), addrs: service.PublishedAddrs(web), owner: "n1"}
-		name, status := cl.l2Status(f.state.interfaceTable)
+		name, status := cl.l2Status(f.writer.state.interfaceTable)
 		if got := fmt.Sprint(status["interfaces"]); got != tt.want {
 			t.Errorf("status.interfaces with the advertisement {%s} = %s, want %s", tt.spec, got, tt.want)
 		}

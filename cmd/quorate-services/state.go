@@ -46,35 +46,35 @@ func (c *controller) loadState(ctx context.Context) error {
 	defer cancel()
 	cm, err := c.kube.CoreV1().ConfigMaps(c.namespace).Get(ctx, stateName, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) || apierrors.IsForbidden(err) {
-		c.savedText = ""
+		c.writer.savedText = ""
 		return nil
 	}
 	if err != nil {
 		return fmt.Errorf("read ConfigMap %s/%s: %w", c.namespace, stateName, err)
 	}
-	c.state = savedState{}
-	c.savedText = cm.Data[stateKey]
-	if err := json.Unmarshal([]byte(c.savedText), &c.state); err != nil {
+	c.writer.state = savedState{}
+	c.writer.savedText = cm.Data[stateKey]
+	if err := json.Unmarshal([]byte(c.writer.savedText), &c.writer.state); err != nil {
 		slog.Warn("ignoring invalid saved state", "configmap", stateName, "error", err)
-		c.state = savedState{}
+		c.writer.state = savedState{}
 		return nil
 	}
-	c.poolsKnown = true
+	c.writer.poolsKnown = true
 	return nil
 }
 
 // saveState records the outcome of an applied plan, and stores the state if it has changed.
 func (c *controller) saveState(ctx context.Context, pl *plan, groups []group) error {
-	c.state.Sharers = pl.nextSharers()
-	c.state.interfaceTable = newInterfaceTable(groups)
+	c.writer.state.Sharers = pl.nextSharers()
+	c.writer.state.interfaceTable = newInterfaceTable(groups)
 	c.recordPassedOver(pl)
 	return c.writeState(ctx)
 }
 
 // writeState stores the state if it has changed.
 func (c *controller) writeState(ctx context.Context) error {
-	text, err := json.Marshal(c.state)
-	if err != nil || string(text) == c.savedText {
+	text, err := json.Marshal(c.writer.state)
+	if err != nil || string(text) == c.writer.savedText {
 		return err
 	}
 	err = c.applyObject(ctx, corev1.SchemeGroupVersion.WithResource("configmaps"), "ConfigMap", stateName, jsonObject{},
@@ -82,7 +82,7 @@ func (c *controller) writeState(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("write ConfigMap %s/%s: %w", c.namespace, stateName, err)
 	}
-	c.savedText = string(text)
+	c.writer.savedText = string(text)
 	return nil
 }
 

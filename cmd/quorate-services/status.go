@@ -97,8 +97,8 @@ func (c *controller) computeStatuses(
 		meta.RemoveStatusCondition(&next.Status.Conditions, conditionType)
 		p.updates = append(p.updates, statusUpdate{current: s, desired: next})
 	}
-	c.downSince = p.nextDownSince
-	c.explanations = p.nextExplanations
+	c.writer.downSince = p.nextDownSince
+	c.writer.explanations = p.nextExplanations
 	return p
 }
 
@@ -190,13 +190,13 @@ func (pl *plan) forwardingProblem(s *corev1.Service, node string) (reason, text 
 
 // isOverdue reports whether the VIP a has been down for longer than a start or a move takes.
 func (c *controller) isOverdue(a netip.Addr) bool {
-	since, down := c.downSince[a]
+	since, down := c.writer.downSince[a]
 	return down && time.Since(since) >= waitTimeout
 }
 
 // reportDown records why the VIP a is down, unless it may just be coming up or moving.
 func (p *statusPass) reportDown(ctx context.Context, cl *claim, a netip.Addr) {
-	p.nextDownSince[a] = cmp.Or(p.downSince[a], time.Now())
+	p.nextDownSince[a] = cmp.Or(p.writer.downSince[a], time.Now())
 	overdue := p.isOverdue(a)
 	p.pending = p.pending || !overdue
 	v := p.groupsByAddr[a]

@@ -37,15 +37,15 @@ func (c *controller) refreshSubnets(ctx context.Context, st nodestatus.Status, p
 	if slices.ContainsFunc(groups, pl.isNewPlacement) || c.hasNewMember(pl) {
 		maxAge = minSubnetsAge
 	}
-	if c.now().Sub(c.subnetsRefreshed) < maxAge && !c.subnetsRefreshed.IsZero() {
+	if c.now().Sub(c.writer.subnetsRefreshed) < maxAge && !c.writer.subnetsRefreshed.IsZero() {
 		return false
 	}
-	c.subnetsRefreshed = c.now()
+	c.writer.subnetsRefreshed = c.now()
 	replies, err := c.daemon.Subnets(ctx)
 	c.logLimited("read the subnets of the nodes", err)
 	next := subnetTable{}
 	for _, m := range st.Members {
-		if last, known := c.state.Subnets[m.Name]; known {
+		if last, known := c.writer.state.Subnets[m.Name]; known {
 			next[m.Name] = last
 		}
 	}
@@ -58,8 +58,8 @@ func (c *controller) refreshSubnets(ctx context.Context, st nodestatus.Status, p
 		}
 		next[r.Node] = r.Interfaces
 	}
-	changed := !next.equal(c.state.Subnets)
-	c.state.Subnets = next
+	changed := !next.equal(c.writer.state.Subnets)
+	c.writer.state.Subnets = next
 	return changed
 }
 
@@ -101,7 +101,7 @@ func (pl *plan) isNewPlacement(g group) bool {
 // hasNewMember reports whether a reachable member has yet to report its subnets.
 func (c *controller) hasNewMember(pl *plan) bool {
 	return slices.ContainsFunc(pl.members, func(m string) bool {
-		_, known := c.state.Subnets[m]
+		_, known := c.writer.state.Subnets[m]
 		return !known && !pl.unreachable[m]
 	})
 }

@@ -100,7 +100,7 @@ func TestLostSubnetOfUnnamedInterfaceIsForgotten(t *testing.T) {
 	f.settle()
 	f.cluster.subnets = nil
 	f.settle()
-	if got := f.state.Subnets["n1"]; len(got) > 0 {
+	if got := f.writer.state.Subnets["n1"]; len(got) > 0 {
 		t.Errorf("saved subnets of an interface that is gone and that nothing names = %v, want none", got)
 	}
 }
