@@ -44,8 +44,9 @@ func TestReasonsInManual(t *testing.T) {
 		}
 	}
 	slewed := election.UnfitClockSlewed.String()
-	if older := must.Get(os.ReadFile("../../docs/upgrade-older.md"))(t); !strings.Contains(string(older), slewed) {
-		t.Errorf("docs/upgrade-older.md does not mention the reason %s", slewed)
+	older := must.Get(os.ReadFile("../../docs/maintainers/upgrade-older.md"))(t)
+	if !strings.Contains(string(older), slewed) {
+		t.Errorf("docs/maintainers/upgrade-older.md does not mention the reason %s", slewed)
 	}
 	for _, name := range names {
 		if name != slewed && !strings.Contains(string(manual), "| `"+name+"` |") {

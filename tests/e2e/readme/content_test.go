@@ -97,18 +97,17 @@ func TestNoDeveloperDetails(t *testing.T) {
 	}
 }
 
-// TestEarlierBuildsInOnePlace checks that only the upgrade pages tell users of earlier builds.
+// TestEarlierBuildsInOnePlace checks that only upgrade.md tells users of earlier builds.
 // The only other commit that a page may name is the measured one, which follows a dot in a version.
 func TestEarlierBuildsInOnePlace(t *testing.T) {
 	mention := regexp.MustCompile(`(?im)\b(?:earlier|older|previous)\s+(?:builds?|releases?|versions?)\b|` +
 		`(?:^|[^.\w])[0-9a-f]{7,8}\b|^#+ .*\b[0-9a-f]{7,40}\b`)
-	upgradePages := []string{"upgrade.md", "upgrade-older.md"}
 	for _, page := range userPages(t) {
-		if slices.Contains(upgradePages, filepath.Base(page.Path)) {
+		if filepath.Base(page.Path) == "upgrade.md" {
 			continue
 		}
 		if got := mention.FindAllString(page.Prose(), -1); got != nil {
-			t.Errorf("%s contains %q, want earlier builds only in %v", page.Path, got, upgradePages)
+			t.Errorf("%s contains %q, want earlier builds only in upgrade.md", page.Path, got)
 		}
 	}
 }
