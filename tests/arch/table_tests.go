@@ -25,7 +25,7 @@ var testPackages = []packageSpec{
 	{
 		path:    "tests/e2e/browser",
 		layer:   layerTests,
-		purpose: "a headless Chromium driver for tests of the web UI",
+		purpose: "a headless Chromium driver for tests of the web UI and of the manual's site",
 	},
 	{
 		path:    "tests/e2e/interop",

@@ -1,4 +1,5 @@
-// Package browser drives a headless Chromium, to test a node's web UI as users see it.
+// Package browser drives a headless Chromium, to test a node's web UI and the manual's web site as
+// users see them.
 package browser
 
 import (
