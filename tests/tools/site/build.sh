@@ -41,10 +41,11 @@ mdbook=$($here/mdbook.sh)
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 cp -r docs $here/book.toml $here/site.css "$work"
-navigation >"$work/docs/SUMMARY.md"
+pages=$work/docs
+navigation >"$pages/SUMMARY.md"
 
 # The site has only the pages and their pictures, so other links lead to the repository.
-cd "$work/docs"
+cd "$pages"
 sed -i "s,](\.\./,]($repository/blob/main/,g; s,](recordings),]($repository/tree/main/docs/recordings),g" ./*.md
 sed -i "s,](\.\./\.\./,]($repository/blob/main/,g" ./*/*.md
 # mdBook would rename the page itself, but not the links to it.
