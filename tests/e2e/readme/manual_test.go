@@ -164,7 +164,7 @@ func TestDisasterRecovery(t *testing.T) {
 	s.destroy(t, "n2")
 	s.destroy(t, "n3")
 	s.waitStatus(t, "the quorum is lost", func(st nodestatus.Status) bool { return !st.Quorum })
-	s.follow(t, "disaster-recovery.md", "Recover from the loss of a majority",
+	s.follow(t, recoveryPage, recoverySection,
 		promise{step: "n1# systemctl stop quorate", bans: "n1"},
 		promise{step: "n1# systemctl start quorate", unbans: "n1", owners: onlyN1},
 		promise{step: "n2# quorate init --join JOIN_TOKEN", unbans: "n2"},
@@ -201,10 +201,10 @@ func TestMoveCluster(t *testing.T) {
 		s.run(t, name, fmt.Sprintf("ip -4 address flush dev eth0 && ip address add 10.0.0.%d/24 dev eth0", 11+i))
 	}
 	s.run(t, "all", `sed -i -E 's/10\.0\.0\.([123])\b/10.0.0.1\1/g' `+configFile)
-	s.follow(t, "nodes.md", "Move a cluster to new IP addresses",
+	s.followSteps(t, "the move to new IP addresses", movedClusterSteps(t),
 		promise{step: "n1# systemctl start quorate", unbans: "n1", owners: onlyN1},
-		promise{step: "n2# rm -r /var/lib/quorate && systemctl start quorate", unbans: "n2"},
-		promise{step: "n3# rm -r /var/lib/quorate && systemctl start quorate", unbans: "n3"},
+		promise{step: "n2# systemctl start quorate", unbans: "n2"},
+		promise{step: "n3# systemctl start quorate", unbans: "n3"},
 		promise{step: waitOnN1, owners: allHosts})
 	s.waitStatus(t, "both groups are kept", hasGroups(2))
 	s.waitHealthy(t, 3)

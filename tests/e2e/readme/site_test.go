@@ -127,18 +127,29 @@ var patientLimits = retryLimits{command: eventually.Slack, query: eventually.Sla
 
 func (s *site) followSection(t *testing.T, page, title string, limits retryLimits, promises []promise) error {
 	t.Helper()
-	for _, st := range readSteps(t, page, title) {
+	return s.performAll(t, page+", "+title, readSteps(t, page, title), limits, promises)
+}
+
+// followSteps is like follow, for a procedure that the manual puts together from several sections.
+func (s *site) followSteps(t *testing.T, name string, steps []step, promises ...promise) {
+	t.Helper()
+	must.Do(t, s.performAll(t, name, steps, patientLimits, promises))
+}
+
+func (s *site) performAll(t *testing.T, name string, steps []step, limits retryLimits, promises []promise) error {
+	t.Helper()
+	for _, st := range steps {
 		var want promise
 		if len(promises) > 0 && promises[0].step == st.host+"# "+st.command {
 			want = promises[0]
 			promises = promises[1:]
 		}
 		if err := s.perform(t, st, limits, want); err != nil {
-			return fmt.Errorf("%s, %s: %w", page, title, err)
+			return fmt.Errorf("%s: %w", name, err)
 		}
 	}
 	if len(promises) > 0 {
-		t.Fatalf("%s: section %q lacks the step %q", page, title, promises[0].step)
+		t.Fatalf("%s lacks the step %q", name, promises[0].step)
 	}
 	return nil
 }

@@ -39,7 +39,7 @@ func TestTwoHostsAndAWitness(t *testing.T) {
 
 	s.destroy(t, "n2")
 	before, _ := s.hosts["n1"].status()
-	s.follow(t, "disaster-recovery.md", "Recover with a shared witness",
+	s.followSteps(t, "the recovery with a shared witness", witnessRecoverySteps(t),
 		promise{step: "n1# systemctl stop quorate", bans: "n1"},
 		promise{step: "n1# systemctl start quorate", unbans: "n1", owners: onlyN1},
 		promise{step: "n2# quorate init --join JOIN_TOKEN", unbans: "n2"},
