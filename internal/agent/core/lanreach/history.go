@@ -23,7 +23,7 @@ type observation uint8
 const (
 	confirmed observation = iota // hellos or neighbours show that the LAN is reached
 	missed                       // the LAN is not reached, and no pause of this node explains that
-	timedOut                     // the LAN has not been reached for hello.LostAfter
+	failed                       // the state is hello.Lost: the hellos have timed out, or a burst test has failed
 	settled                      // the LAN has been reached for hello.LostAfter
 	numObservations
 )
@@ -31,10 +31,10 @@ const (
 // transitions gives the history that follows an observation. TestTransitions compares it with the table
 // in docs/maintainers/detection.md.
 var transitions = [numHistories][numObservations]history{
-	starting:    {confirmed: steady, missed: starting, timedOut: failedStart, settled: starting},
-	failedStart: {confirmed: interrupted, missed: failedStart, timedOut: failedStart, settled: failedStart},
-	steady:      {confirmed: steady, missed: interrupted, timedOut: interrupted, settled: steady},
-	interrupted: {confirmed: interrupted, missed: interrupted, timedOut: interrupted, settled: steady},
+	starting:    {confirmed: steady, missed: starting, failed: failedStart, settled: starting},
+	failedStart: {confirmed: interrupted, missed: failedStart, failed: failedStart, settled: failedStart},
+	steady:      {confirmed: steady, missed: interrupted, failed: interrupted, settled: steady},
+	interrupted: {confirmed: interrupted, missed: interrupted, failed: interrupted, settled: steady},
 }
 
 func (h *history) observe(o observation) { *h = transitions[*h][o] }
@@ -48,7 +48,7 @@ func (m *Monitor) updateHistory(p *port, state hello.State) {
 	if !core.IsLANReached(state) {
 		p.reachedSince = 0
 		if state == hello.Lost {
-			p.history.observe(timedOut)
+			p.history.observe(failed)
 		} else if !p.resuming {
 			p.history.observe(missed)
 		}

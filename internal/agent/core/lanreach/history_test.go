@@ -13,7 +13,7 @@ func TestTransitions(t *testing.T) {
 		"starting": starting, "failedStart": failedStart, "steady": steady, "interrupted": interrupted,
 	}
 	observations := map[string]observation{
-		"confirmed": confirmed, "missed": missed, "timedOut": timedOut, "settled": settled,
+		"confirmed": confirmed, "missed": missed, "failed": failed, "settled": settled,
 	}
 	page := manual.Read(t, "../../../../docs/maintainers/detection.md")[0]
 	_, table, _ := strings.Cut(page.Text, "\n| History |")

@@ -21,7 +21,7 @@ type port struct {
 	history      history
 	reachedSince election.Instant // zero while the LAN is not reached
 	reachableAt  election.Instant // a time before the LAN last became unreachable; zero if unknown
-	lostUntil    election.Instant // when contact was last lost; zero if never
+	lostUntil    election.Instant // the last time at which connectivity was still lost; zero if it never was
 	reachedIndex uint64           // the applied Raft log index when this node last reached the LAN, or began to try
 	peersSince   election.Instant // since when another node has reached this LAN; zero if none has
 
@@ -34,22 +34,22 @@ type port struct {
 // An assessment is what this node concludes about a port. Each field has one function that computes it
 // from the port's other fields and the peers' reports, and none depends on an earlier assessment.
 type assessment struct {
-	contact          contact // see contactOf
-	proof            proof   // see proofOf
-	uninformed       bool    // see isUninformed
-	awaitsFirstHello bool    // see isFirstHelloDue
+	connectivity     connectivity // see connectivityOf
+	proof            proof        // see proofOf
+	uninformed       bool         // see isUninformed
+	awaitsFirstHello bool         // see isFirstHelloDue
 }
 
-// A contact compares a port with those of the other nodes on its LAN.
-type contact uint8
+// A connectivity compares a port with those of the other nodes on its LAN.
+type connectivity uint8
 
 const (
-	normal  contact = iota // the port reaches the LAN, or no live node does
-	suspect                // another node reaches the LAN, and this one does not, or not reliably
-	lost                   // like suspect, and that has lasted long enough to move the groups away
+	normal  connectivity = iota // the port reaches the LAN, or no live node does
+	suspect                     // another node reaches the LAN, and this one does not, or not reliably
+	lost                        // like suspect, and that has lasted long enough to move the groups away
 )
 
-func (a assessment) isPartitioned() bool { return a.contact != normal }
+func (a assessment) isPartitioned() bool { return a.connectivity != normal }
 
 // isInDoubt reports whether the port can make this node ineligible for some group.
 func (a assessment) isInDoubt() bool {
@@ -65,12 +65,12 @@ func (m *Monitor) updatePort(p *port) {
 	} else if p.peersSince == 0 || state == hello.Lost && m.arePeersPaused(p) {
 		p.peersSince = m.shared.Now
 	}
-	if p.contact == lost {
+	if p.connectivity == lost {
 		p.lostUntil = m.shared.Now
 	}
 	m.updateHistory(p, state)
 	p.assessment = assessment{
-		contact:          m.contactOf(p, state, hasPeers),
+		connectivity:     m.connectivityOf(p, state, hasPeers),
 		proof:            m.proofOf(p, state),
 		uninformed:       m.isUninformed(p, state),
 		awaitsFirstHello: m.isFirstHelloDue(p, state),
@@ -88,10 +88,10 @@ func (m *Monitor) effectiveState(p *port) hello.State {
 	return p.result.State
 }
 
-// contactOf returns the contact of a port in the given state. Missing hellos count against the port
+// connectivityOf returns the connectivity of a port in the given state. Missing hellos count against the port
 // only while a peer reaches the LAN. They move the groups only if that peer has had time to exchange
 // hellos with this node, and was alive when they went missing.
-func (m *Monitor) contactOf(p *port, state hello.State, hasPeers bool) contact {
+func (m *Monitor) connectivityOf(p *port, state hello.State, hasPeers bool) connectivity {
 	if !hasPeers {
 		return normal
 	}
@@ -116,7 +116,7 @@ func (m *Monitor) sharesLAN(p *port) bool {
 // wasJustLost reports whether the port is lost, or has recovered so recently that the resulting move
 // may still be under way.
 func (m *Monitor) wasJustLost(p *port) bool {
-	return p.contact == lost || p.lostUntil != 0 && m.shared.Since(p.lostUntil) < hello.LostAfter
+	return p.connectivity == lost || p.lostUntil != 0 && m.shared.Since(p.lostUntil) < hello.LostAfter
 }
 
 // peerAliveMargin is a margin for deciding that a peer's hellos are being lost. The peer must have

@@ -23,7 +23,7 @@ const (
 	recent                  // the port reaches the LAN, but has not settled after a fault of its own or of an owner
 )
 
-// proofOf returns the proof of a port in the given state. Unlike in contactOf, the report of a node that
+// proofOf returns the proof of a port in the given state. Unlike in connectivityOf, the report of a node that
 // is now unreachable counts too. After an ordinary start or a pause the proof is sufficient at once,
 // because the groups must keep their routine reports.
 func (m *Monitor) proofOf(p *port, state hello.State) proof {
