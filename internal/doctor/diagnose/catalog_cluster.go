@@ -101,7 +101,6 @@ var mismatchCatalog = map[finding.ID]catalogEntry{
 		cause:  "Two nodes have different `cluster` names.",
 		impact: "the nodes reject each other's connections",
 		fix:    "correct `cluster` or `peers` and restart the node, or give each cluster its own port",
-		topic:  "troubleshooting.md#nodes-reject-each-other",
 	},
 	finding.OtherFormation: {
 		cause:  "Two clusters with the same name and key were formed separately.",
@@ -114,7 +113,6 @@ var mismatchCatalog = map[finding.ID]catalogEntry{
 		cause:  "Two nodes have different cluster keys, or certificates from different CAs.",
 		impact: "the nodes reject each other's connections",
 		fix:    "copy `key_file` from a working node to the other, or use the same CA in `tls`, and restart that node",
-		topic:  "troubleshooting.md#nodes-reject-each-other",
 	},
 	finding.OtherVersion: {
 		cause:  "Two nodes run versions with incompatible protocols.",
