@@ -40,7 +40,8 @@ func generalRecoverySteps(t *testing.T) []step {
 	return slices.Delete(steps, status, status+1)
 }
 
-// witnessRecoverySteps returns the recovery of n1 after the loss of n2, with a shared witness on n3.
+// witnessRecoverySteps returns the recovery of n1 after the loss of n2. The cluster has a shared witness
+// in place of the member n3, so the manual says to skip the commands for n3.
 func witnessRecoverySteps(t *testing.T) []step {
 	t.Helper()
 	steps := generalRecoverySteps(t)
