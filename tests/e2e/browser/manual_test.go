@@ -37,11 +37,12 @@ var keepalivedKeywords = strings.Fields(`
 	vrrp_instance state interface virtual_router_id priority advert_int nopreempt preempt_delay
 	authentication auth_type auth_pass unicast_peer unicast_src_ip mcast_src_ip use_vmac vmac_xmit_base
 	virtual_ipaddress virtual_ipaddress_excluded virtual_routes virtual_rules static_ipaddress static_routes
-	garp_master_delay garp_master_repeat garp_master_refresh dont_track_primary vrrp_sync_group
+	garp_master_delay garp_master_repeat garp_master_refresh dont_track_primary vrrp_sync_group no_accept
 	vrrp_script track_script interval timeout weight rise fall init_fail
 	track_interface track_process vrrp_track_process track_file vrrp_track_file
 	notify notify_master notify_backup notify_fault notify_stop notify_fifo
-	virtual_server real_server delay_loop lb_algo lb_kind persistence_timeout TCP_CHECK HTTP_GET MISC_CHECK`)
+	virtual_server real_server delay_loop lb_algo lb_kind lvs_sched lvs_method persistence_timeout
+	TCP_CHECK HTTP_GET MISC_CHECK`)
 
 // TestManualSite checks the web site that make site builds.
 func TestManualSite(t *testing.T) {
