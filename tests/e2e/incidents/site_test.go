@@ -3,7 +3,6 @@ package incidents
 import (
 	"bytes"
 	"fmt"
-	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -82,7 +81,7 @@ type host struct {
 	dir     string
 	dataDir string
 	disk    *lab.Disk    // nil unless dataDir has a disk of its own
-	service net.Listener // nil while the service is dead
+	service *lab.Service // nil while the service is dead
 	daemon  *lab.Process
 	isOff   bool
 }

@@ -2,7 +2,6 @@ package oracle
 
 import (
 	"errors"
-	"net"
 	"net/netip"
 	"os"
 	"os/exec"
@@ -50,7 +49,7 @@ type server struct {
 	imported string // its quorate.yaml, without the edits of a migration step
 	vips     []netip.Addr
 
-	service   net.Listener // nil while the service has failed
+	service   *lab.Service // nil while the service has failed
 	daemon    *lab.Process
 	restart   func() // starts the same daemon again
 	notifyLog string
