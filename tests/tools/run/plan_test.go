@@ -100,7 +100,8 @@ func TestWeeklyWorkflowRunsOtherTargets(t *testing.T) {
 		}
 	}
 	for _, m := range regexp.MustCompile(`(?m)^([a-z-]+-test|vm|soak|fuzz):.*##`).FindAllStringSubmatch(makefile, -1) {
-		if !slices.Contains(run, m[1]) {
+		isInTestAll := m[1] == "site-test" // runs one test of the long tier
+		if !isInTestAll && !slices.Contains(run, m[1]) {
 			t.Errorf("%s does not run make %s; add the target to its matrix", file, m[1])
 		}
 	}
