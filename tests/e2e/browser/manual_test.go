@@ -57,7 +57,7 @@ func TestManualSite(t *testing.T) {
 // buildSite builds the site and returns its directory. It skips the test if mdBook is unavailable.
 func buildSite(t *testing.T) string {
 	t.Helper()
-	// Go's test cache does not see what a script reads, but notices the files that the test opens.
+	// Go's test cache does not track the files that a script reads, only those that the test opens.
 	for _, input := range []string{checkout + "/docs", checkout + "/tests/tools/site"} {
 		must.Do(t, os.CopyFS(t.TempDir(), os.DirFS(input)))
 	}

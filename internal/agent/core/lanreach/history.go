@@ -5,7 +5,7 @@ import (
 	"github.com/quorate/quorate/vipctl/hello"
 )
 
-// A history summarizes what has happened to a port since the daemon started or the port got carrier. It
+// A history summarizes a port's observations since the daemon started or the port got carrier. It
 // separates a routine gap in the hellos, after a start or a pause, from a gap that shows a fault.
 type history uint8
 
@@ -61,7 +61,7 @@ func (m *Monitor) updateHistory(p *port, state hello.State) {
 	if m.hasSettled(p) {
 		p.history.observe(settled)
 	}
-	// A majority confirms nothing. It stands in for the hellos only while a path is down, as one briefly
+	// A majority confirms nothing. It replaces the hellos only while a path is down, as one briefly
 	// is after a start.
 	if core.IsLANReached(p.result.State) {
 		p.history.observe(confirmed)

@@ -31,7 +31,7 @@ type port struct {
 	unmonitoredSince election.Instant // see trackUnmonitored; zero if the LAN is monitored
 }
 
-// An assessment is what this node concludes about a port. Each field has one function that computes it
+// An assessment is this node's conclusion about a port. Each field has one function that computes it
 // from the port's other fields and the peers' reports, and none depends on an earlier assessment.
 type assessment struct {
 	connectivity     connectivity // see connectivityOf
