@@ -240,7 +240,9 @@ func (m *migration) followWithOutage(section string) {
 	m.t.Helper()
 	m.site.follow(m.t, "migrate.md", section)
 	m.awaitOwners(1)
-	m.checkProbes(section, 10*time.Second) // the guide allows "a few seconds"
+	// The guide promises about 9 s for the cut-over, and 5 s for its undo. A stall of the machine can
+	// pause the leader, which then waits another lease. A longer outage therefore repeats the test.
+	m.checkProbes(section, 10*time.Second)
 }
 
 // do runs the given steps. After each, the VIPs must be where the guide's table says.
