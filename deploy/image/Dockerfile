@@ -10,7 +10,7 @@
 #   SYS_ADMIN  load the fence's programs and maps, and find those of a previous run by ID. BPF and
 #              PERFMON would suffice for loading, but Docker before 23.0 does not support them
 #   IPC_LOCK   lock the daemon's memory, so that a slow disk cannot stall it
-FROM golang:1.26-alpine AS build
+FROM golang:1.27-alpine AS build
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download

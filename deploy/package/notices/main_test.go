@@ -47,7 +47,7 @@ func newTree(t *testing.T) string {
 	files := map[string]string{
 		"LICENSE": "text of quorate",
 		"go.mod": `module github.com/quorate/quorate
-			go 1.26
+			go 1.27
 			require example.com/lib v1.0.0
 			require example.com/arm v1.1.0
 			replace example.com/lib => ./lib
@@ -55,7 +55,7 @@ func newTree(t *testing.T) string {
 		"daemon/main.go":     `package main; import (_ "example.com/lib/fork/linked"; _ "net/http"); func main() {}`,
 		"daemon/main_arm.go": `package main; import _ "example.com/arm"`,
 		"controller/go.mod": `module github.com/quorate/quorate/controller
-			go 1.26
+			go 1.27
 			require example.com/lib v1.0.0
 			replace example.com/lib => ../lib`,
 		"controller/main.go": `package main; import _ "example.com/lib/other"; func main() {}`,

@@ -20,7 +20,7 @@ mkdir -p "$dir"
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 cd "$work"
-printf 'module build\n\ngo 1.26.0\n\nrequire k8s.io/kubernetes v%s\n' "$version" >go.mod
+printf 'module build\n\ngo 1.27.0\n\nrequire k8s.io/kubernetes v%s\n' "$version" >go.mod
 export GOFLAGS=-mod=mod CGO_ENABLED=0
 source=$(go mod download -json "k8s.io/kubernetes@v$version" | sed -n 's/.*"Dir": "\(.*\)".*/\1/p')
 # Kubernetes requires its staging modules at v0.0.0. They are published as v0.MINOR.PATCH.

@@ -3,7 +3,7 @@
 // once.
 module github.com/quorate/quorate/tests/e2e/manifests
 
-go 1.26.0
+go 1.27.0
 
 require (
 	k8s.io/api v0.37.2

@@ -20,7 +20,7 @@ var substituteImages = map[string]string{
 	"haproxy.Dockerfile": "haproxy:3.2-alpine",
 }
 
-const golangImage = "golang:1.26-alpine"
+const golangImage = "golang:1.27-alpine"
 
 // importBaseImage imports the Debian image on which all others are based, because the engine has no
 // internet access. The archive is built once and kept in the cache directory.

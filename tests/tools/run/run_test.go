@@ -15,7 +15,7 @@ import (
 
 // examples is a module whose packages pass or fail in every possible way.
 var examples = map[string]string{
-	"go.mod":         "module " + module + "/x\ngo 1.26\n",
+	"go.mod":         "module " + module + "/x\ngo 1.27\n",
 	"good/a_test.go": "package a\nimport \"testing\"\nfunc TestGood(t *testing.T) { t.Log(\"quiet\") }\n",
 	"bad/a_test.go": `package a
 import "testing"
@@ -206,7 +206,7 @@ func init() {
 func TestChaos(t *testing.T) { t.Attr("` + misses.Attr + `", "seed 7: late"); t.Error("two owners") }
 `
 	packages := []string{"./tests/sim", "./tests/sim/crowd", bubblePackage}
-	files := map[string]string{"go.mod": "module " + module + "\ngo 1.26\n"}
+	files := map[string]string{"go.mod": "module " + module + "\ngo 1.27\n"}
 	for _, p := range packages {
 		files[p+"/a_test.go"] = search
 	}
