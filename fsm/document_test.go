@@ -35,7 +35,7 @@ func fullDocument() Document {
 	three.Weight = 1000
 	d := doc(one, two, three)
 	d.Hooks = Hooks{Fault: []string{"logger"}, Timeout: 10 * time.Millisecond}
-	for _, name := range strings.Fields("http tcp tcp6 icmp command process file systemd") {
+	for name := range strings.FieldsSeq("http tcp tcp6 icmp command process file systemd") {
 		c := check(name)
 		c.TCP = ""
 		switch name {

@@ -4,6 +4,7 @@ import (
 	"flag"
 	"os"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -37,14 +38,11 @@ func storedFields(path string, of reflect.Type, within []reflect.Type) []string 
 	if of.Kind() != reflect.Struct || of == reflect.TypeFor[time.Time]() || !strings.HasSuffix(of.PkgPath(), "/fsm") {
 		return []string{path}
 	}
-	for _, outer := range within {
-		if outer == of {
-			return []string{path}
-		}
+	if slices.Contains(within, of) {
+		return []string{path}
 	}
 	var out []string
-	for i := range of.NumField() {
-		f := of.Field(i)
+	for f := range of.Fields() {
 		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
 		if name == "" {
 			name = f.Name

@@ -50,7 +50,7 @@ func (sc *scene) node(name string, change func(*NodeView)) {
 func (sc *scene) alive(name string, yes bool) { sc.node(name, func(n *NodeView) { n.Alive = yes }) }
 
 func (sc *scene) failing(group string, names ...string) {
-	for _, name := range strings.Fields("n1 n2 n3 n4") {
+	for name := range strings.FieldsSeq("n1 n2 n3 n4") {
 		if n, ok := sc.s.NodeByName(name); ok {
 			fails := false
 			for _, f := range names {
@@ -72,7 +72,7 @@ func (sc *scene) do(c Command) { sc.t.Helper(); sc.s = mustApply(sc.t, sc.s, c) 
 // on puts groups on nodes, given as "web=n1 db=n2".
 func (sc *scene) on(where string, why Reason) *scene {
 	sc.t.Helper()
-	for _, f := range strings.Fields(where) {
+	for f := range strings.FieldsSeq(where) {
 		group, name, _ := strings.Cut(f, "=")
 		sc.do(Command{
 			Assign: &Assign{Group: group, Owner: sc.id(name), Seen: sc.s.Assignments[group].Epoch, Reason: why},

@@ -19,7 +19,7 @@ import (
 // objects parses YAML documents into the form in which the API server returns them.
 func objects(t *testing.T, text string) (out []unstructured.Unstructured) {
 	t.Helper()
-	for _, one := range strings.Split(text, "\n---\n") {
+	for one := range strings.SplitSeq(text, "\n---\n") {
 		var o unstructured.Unstructured
 		must.Do(t, yaml.Unmarshal([]byte(one), &o.Object))
 		out = append(out, o)

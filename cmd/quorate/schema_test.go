@@ -250,8 +250,7 @@ func (w schemaWriter) object(v reflect.Type, indent string) string {
 func (w schemaWriter) fields(
 	v reflect.Type, indent string, field func(line, name string, required bool), together func(names []string),
 ) {
-	for i := range v.NumField() {
-		f := v.Field(i)
+	for f := range v.Fields() {
 		name, options, _ := strings.Cut(f.Tag.Get("json"), ",")
 		switch {
 		case f.Anonymous && name == "" && f.Type.Kind() == reflect.Pointer:

@@ -217,8 +217,7 @@ func (c *Client) call(ctx context.Context, to Peer, path string, timeout time.Du
 // callError strips the URL that net/http adds to an error. It also recognises a refusal that
 // arrived after this side had completed its handshake.
 func (c *Client) callError(err error, to netip.AddrPort) error {
-	var outer *url.Error
-	if errors.As(err, &outer) {
+	if outer, ok := errors.AsType[*url.Error](err); ok {
 		err = outer.Err
 	}
 	if ReasonOf(err) != 0 {

@@ -69,8 +69,7 @@ func (r *RefusedError) Error() string {
 
 // ReasonOf returns the reason of the *Refused in err's chain, or zero.
 func ReasonOf(err error) Reason {
-	var r *RefusedError
-	if errors.As(err, &r) {
+	if r, ok := errors.AsType[*RefusedError](err); ok {
 		return r.Reason
 	}
 	return 0
@@ -80,8 +79,7 @@ func ReasonOf(err error) Reason {
 // otherwise returns it unchanged. A refusal by this node is in the error chain, and a refusal by
 // the peer arrives as a TLS alert.
 func handshakeError(err error, peer netip.AddrPort, authority string) error {
-	var r *RefusedError
-	if errors.As(err, &r) {
+	if r, ok := errors.AsType[*RefusedError](err); ok {
 		named := *r
 		named.Peer = peer
 		return &named
@@ -129,8 +127,7 @@ func (c *refusalCounter) record(r *RefusedError) {
 
 // recordError counts err if it is a refusal, and returns err.
 func (c *refusalCounter) recordError(err error) error {
-	var r *RefusedError
-	if errors.As(err, &r) {
+	if r, ok := errors.AsType[*RefusedError](err); ok {
 		c.record(r)
 	}
 	return err

@@ -200,7 +200,7 @@ func TestLogBridge(t *testing.T) {
 		b.Warn("heartbeat timeout reached, starting election")
 	}
 	var lines []map[string]any
-	for _, l := range strings.Split(strings.TrimSpace(out.String()), "\n") {
+	for l := range strings.SplitSeq(strings.TrimSpace(out.String()), "\n") {
 		m := map[string]any{}
 		if err := json.Unmarshal([]byte(l), &m); err != nil {
 			t.Fatalf("log line %s is not valid JSON: %v", l, err)

@@ -51,7 +51,7 @@ func optionsOf(t *testing.T, file string, text []byte) Options {
 	if !ok {
 		return opt
 	}
-	for _, w := range strings.Fields(words) {
+	for w := range strings.FieldsSeq(words) {
 		key, value, _ := strings.Cut(w, "=")
 		switch key {
 		case "election":
@@ -69,7 +69,7 @@ func optionsOf(t *testing.T, file string, text []byte) Options {
 		case "config-id":
 			opt.ConfigID[""] = value
 		case "peers":
-			for _, a := range strings.Split(value, ",") {
+			for a := range strings.SplitSeq(value, ",") {
 				opt.Peers = append(opt.Peers, Peer{
 					Address: netip.AddrPortFrom(netip.MustParseAddr(a), config.DefaultPort),
 				})

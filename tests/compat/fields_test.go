@@ -86,8 +86,7 @@ func isOpaque(typ reflect.Type) bool {
 // that are promoted from embedded structs.
 func jsonFields(typ reflect.Type) map[string]reflect.Type {
 	fields := map[string]reflect.Type{}
-	for i := range typ.NumField() {
-		f := typ.Field(i)
+	for f := range typ.Fields() {
 		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
 		target := f.Type
 		if target.Kind() == reflect.Pointer {

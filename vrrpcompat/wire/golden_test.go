@@ -32,7 +32,7 @@ func readCapture(t *testing.T, file string) captured {
 	for line := range strings.Lines(string(text)) {
 		line = strings.TrimSpace(line)
 		if want, ok := strings.CutPrefix(line, "# want: "); ok {
-			for _, field := range strings.Fields(want) {
+			for field := range strings.FieldsSeq(want) {
 				key, value, _ := strings.Cut(field, "=")
 				c.want[key] = value
 			}

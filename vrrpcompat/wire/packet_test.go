@@ -261,7 +261,7 @@ func TestAdmit(t *testing.T) {
 
 func TestReasonsHaveNames(t *testing.T) {
 	seen := map[string]bool{}
-	for r := Reason(0); r < reasonEnd; r++ {
+	for r := range reasonEnd {
 		if name := r.String(); name == "" || seen[name] {
 			t.Errorf("Reason(%d).String() = %q, want a unique, non-empty name", r, name)
 		} else {

@@ -64,7 +64,7 @@ type row struct {
 func build(tables ...[]row) Keywords {
 	out := Keywords{}
 	for _, r := range slices.Concat(tables...) {
-		for _, w := range strings.Fields(r.words) {
+		for w := range strings.FieldsSeq(r.words) {
 			out[w] = r.Keyword
 		}
 	}

@@ -139,7 +139,7 @@ func (k *kubeCluster) startControlPlane() {
 	for _, file := range []string{"services/access.yaml", "metallb/definitions.yaml"} {
 		text, err := os.ReadFile("../../../deploy/kubernetes/" + file)
 		must.Do(k.t, err)
-		for _, part := range strings.Split(string(text), "\n---\n") {
+		for part := range strings.SplitSeq(string(text), "\n---\n") {
 			var o object
 			must.Do(k.t, yaml.Unmarshal([]byte(part), &o))
 			kind := strings.ToLower(o["kind"].(string)) + "s"

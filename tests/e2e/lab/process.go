@@ -252,7 +252,7 @@ func descendants(pid int) []int {
 		if err != nil {
 			continue // the thread has exited
 		}
-		for _, word := range strings.Fields(string(data)) {
+		for word := range strings.FieldsSeq(string(data)) {
 			if child, err := strconv.Atoi(word); err == nil {
 				all = append(append(all, child), descendants(child)...)
 			}

@@ -94,8 +94,7 @@ func (s *System) Command(args ...string) *exec.Cmd {
 // Run runs a shell command line inside the system and returns its combined output.
 func (s *System) Run(line string) (string, error) {
 	out, err := s.Command("sh", "-c", line).CombinedOutput()
-	var exit *exec.ExitError
-	if errors.As(err, &exit) {
+	if _, ok := errors.AsType[*exec.ExitError](err); ok {
 		err = fmt.Errorf("%s# %s: %w: %s", s.Name, line, err, strings.TrimSpace(string(out)))
 	}
 	return string(out), err

@@ -46,7 +46,7 @@ func parsePage(file string) (page, error) {
 		case language == "yaml" && p.config == "":
 			p.config = text
 		case strings.HasPrefix(text, "$ "):
-			for _, c := range strings.Split(text[2:], "\n$ ") {
+			for c := range strings.SplitSeq(text[2:], "\n$ ") {
 				line, output, _ := strings.Cut(c, "\n")
 				p.commands = append(p.commands, command{line: line, output: output})
 			}

@@ -29,8 +29,7 @@ func sql(address string, statements ...string) (string, error) {
 	out, err := exec.Command("timeout",
 		append(args, "host="+address+" user=postgres password=change-me dbname=postgres connect_timeout=2")...).Output()
 	first, _, _ := strings.Cut(string(out), "\n")
-	var exit *exec.ExitError
-	if errors.As(err, &exit) {
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		problem, _, _ := strings.Cut(strings.TrimSpace(string(exit.Stderr)), "\n")
 		err = fmt.Errorf("%s %s", first, problem)
 	}

@@ -56,7 +56,7 @@ func RequestedAddrsText(s *corev1.Service) string {
 
 // RequestedAddrs returns the valid addresses in RequestedAddrsText.
 func RequestedAddrs(s *corev1.Service) (out []netip.Addr) {
-	for _, text := range strings.Split(RequestedAddrsText(s), ",") {
+	for text := range strings.SplitSeq(RequestedAddrsText(s), ",") {
 		if a, err := netip.ParseAddr(strings.TrimSpace(text)); err == nil {
 			out = append(out, a)
 		}
