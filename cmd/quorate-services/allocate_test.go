@@ -47,7 +47,7 @@ func TestBothFamiliesFromOnePool(t *testing.T) {
 	f.expect(f.addDualStackService("first", policy), "[10.0.1.0 fd01::1] n1 True Answered")
 	f.expect(f.addDualStackService("second", policy), "[10.0.0.208 fd00::1] n1 True Answered")
 	public := f.addDualStackService("public", policy)
-	public.Spec.LoadBalancerIP = "10.0.2.1"
+	setLoadBalancerIP(public, "10.0.2.1")
 	f.expect(public, "[10.0.2.1 fd02::1] n1 True Answered")
 }
 

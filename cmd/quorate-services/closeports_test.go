@@ -93,7 +93,7 @@ func TestRefusedVIPIsWithdrawnFromRequest(t *testing.T) {
 		return nil
 	}
 	f.cluster.onHost = "10.0.0.210"
-	f.addService("web", 80).Spec.LoadBalancerIP = f.cluster.onHost
+	setLoadBalancerIP(f.addService("web", 80), f.cluster.onHost)
 	must.Do(t, f.pass())
 	if got := f.writer.state.Close; got.ID == "" || len(got.VIPs) > 0 {
 		t.Errorf("request after the VIP was refused = %+v, want an ID and no VIPs", got)

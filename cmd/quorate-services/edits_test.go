@@ -117,7 +117,7 @@ func TestRenameTwoPools(t *testing.T) {
 	f.putPool("other", "addresses: [10.0.0.224/28]")
 	f.putAdvertisement("ipAddressPools: [lan, other]")
 	first, second := f.addService("first", 80), f.addService("second", 80)
-	second.Spec.LoadBalancerIP = "10.0.0.224"
+	setLoadBalancerIP(second, "10.0.0.224")
 	f.settle()
 	f.putPool("lan2", "addresses: [10.0.0.208/28]")
 	f.putPool("other2", "addresses: [10.0.0.224/28]")
@@ -167,7 +167,7 @@ func TestConditionNamesFinalizerOfPredecessor(t *testing.T) {
 	old.DeletionTimestamp = new(metav1.Now())
 	successor := f.addService("successor", 80)
 	for _, address := range []string{"10.0.0.208", "10.0.0.220"} {
-		successor.Spec.LoadBalancerIP = address
+		setLoadBalancerIP(successor, address)
 		f.expect(successor, "[] False AddressRefused")
 		f.expectMessage(successor, "/old, whose deletion waits for the finalizer "+finalizer)
 	}

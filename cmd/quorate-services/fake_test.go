@@ -328,6 +328,11 @@ func (f *fixture) addService(name string, port int32) *corev1.Service {
 	return s
 }
 
+func setLoadBalancerIP(s *corev1.Service, addr string) {
+	//lint:ignore SA1019 The controller supports the field.
+	s.Spec.LoadBalancerIP = addr
+}
+
 // addLocalService adds a Service with the Local traffic policy and ready pods on the given nodes.
 func (f *fixture) addLocalService(name string, pods ...string) *corev1.Service {
 	s := f.addService(name, 80)

@@ -105,7 +105,7 @@ func TestConflictIsReported(t *testing.T) {
 	web := f.addService("web", 80)
 	sharer := f.addService("sharer", 81)
 	for _, s := range []*corev1.Service{web, sharer} {
-		s.Spec.LoadBalancerIP = webVIP.String()
+		setLoadBalancerIP(s, webVIP.String())
 		s.Spec.Ports[0].Protocol = corev1.ProtocolTCP
 	}
 	conflict := firewall.Conflict{

@@ -144,7 +144,7 @@ func TestNetworkAndBroadcastAddressesAreSkipped(t *testing.T) {
 	f.expectMessage(three, "10.0.0.0 is the network address of the subnet 10.0.0.0/24 "+
 		"(and 1 more for a similar reason). Other Services have 2 of the addresses")
 
-	three.Spec.LoadBalancerIP = "10.0.0.255"
+	setLoadBalancerIP(three, "10.0.0.255")
 	f.settle()
 	f.expectMessage(three, "VIP 10.0.0.255 is the broadcast address of the subnet 10.0.0.0/24")
 }

@@ -11,6 +11,7 @@ import (
 	"net/netip"
 	"os"
 
+	"k8s.io/apimachinery/pkg/api/validate/content"
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/quorate/quorate/cmd/quorate-services/internal/bootstrap"
@@ -55,7 +56,7 @@ func (c *controller) validateFlags(args []string) error {
 	if ip, err := netip.ParseAddr(cmp.Or(host, "::")); err != nil || ip.IsLoopback() || port != probePort {
 		return fmt.Errorf("invalid --http %q: the probes need port %s of the node's address", opts.httpAddr, probePort)
 	}
-	if problems := validation.IsQualifiedName(c.class); len(problems) > 0 {
+	if problems := content.IsLabelKey(c.class); len(problems) > 0 {
 		return fmt.Errorf("invalid class %q: %s", c.class, problems[0])
 	}
 	for _, namespace := range c.poolNamespaces {

@@ -43,7 +43,7 @@ func PoolField(s *corev1.Service) string { return "the annotation " + activeKey(
 // AddressField names the place where a Service requests addresses, for use in a message.
 func AddressField(s *corev1.Service) string {
 	key := activeKey(s, addressAnnotations)
-	if s.Annotations[key] == "" && s.Spec.LoadBalancerIP != "" {
+	if s.Annotations[key] == "" && loadBalancerIP(s) != "" {
 		return "spec.loadBalancerIP"
 	}
 	return "the annotation " + key
@@ -51,7 +51,12 @@ func AddressField(s *corev1.Service) string {
 
 // RequestedAddrsText returns the comma-separated addresses that a Service requests, as written.
 func RequestedAddrsText(s *corev1.Service) string {
-	return cmp.Or(s.Annotations[activeKey(s, addressAnnotations)], s.Spec.LoadBalancerIP)
+	return cmp.Or(s.Annotations[activeKey(s, addressAnnotations)], loadBalancerIP(s))
+}
+
+func loadBalancerIP(s *corev1.Service) string {
+	//lint:ignore SA1019 Kubernetes still serves the field, and existing Services request their VIP with it.
+	return s.Spec.LoadBalancerIP
 }
 
 // RequestedAddrs returns the valid addresses in RequestedAddrsText.
