@@ -23,7 +23,7 @@ type importFlags struct {
 	witness                 string
 	configID, peers         []string
 	strict, lenient         bool
-	priority                uint8
+	priority                int
 }
 
 func newImportCommand() *cobra.Command {
@@ -50,7 +50,7 @@ reads the files; it does not contact keepalived.`,
 	flags.StringVar(&f.cluster, "cluster", "prod", "name of the cluster")
 	flags.StringVar(&f.node, "node", "", "node to generate node: and address: for; can be a witness listed only in "+
 		"--peers (default: the node of the first file)")
-	flags.Uint8Var(&f.priority, "vrrp-priority", config.DefaultPriority, "priority advertised to external VRRP "+
+	flags.IntVar(&f.priority, "vrrp-priority", config.DefaultPriority, "priority advertised to external VRRP "+
 		"routers; keep it below theirs while they should hold the VIPs")
 	flags.StringSliceVar(&f.peers, "peers", nil, "node addresses as [NAME=]ADDRESS[:PORT], in the order of the "+
 		"files (default: from unicast_peer)")
@@ -130,10 +130,10 @@ func (f importFlags) options() (keepalived.Options, error) {
 		Cluster:  f.cluster,
 		Node:     f.node,
 		Lenient:  f.lenient,
-		Priority: f.priority,
+		Priority: uint8(f.priority),
 		ConfigID: map[string]string{},
 	}
-	if f.priority == 0 || f.priority == 255 {
+	if f.priority < 1 || f.priority > 254 {
 		return opt, usageErrorf("--vrrp-priority must be 1 to 254, got %d", f.priority)
 	}
 	switch f.election {

@@ -330,6 +330,7 @@ func TestUsage(t *testing.T) {
 		{"move web", "move takes a group and a node, got 1 argument"},
 		{"move web n1 n2", "got 3 arguments"},
 		{"move web n1 --timeout soon", "invalid argument"},
+		{"import --vrrp-priority 300 keepalived.conf", "must be 1 to 254, got 300"},
 		{"move web n1 --timeout 0s", "--timeout must be greater than 0, got 0s"},
 		{"release now", "takes no arguments"},
 		{"drain n1 n2", "drain takes at most a node, got 2 arguments"},
