@@ -232,14 +232,16 @@ func TestNeighbourTableUnknownReason(t *testing.T) {
 func TestNeighbourTableResetsReusedEntries(t *testing.T) {
 	table := NewNeighbourTable()
 	flood(table, 0, MaxNeighbours, 0)
-	table.RecordAdvert(1, Origin{Interface: "eth0", From: highAddr}, advert3(1), ChecksumPlain, nil)
-	table.RecordAdvert(1, Origin{Interface: "eth0", From: lowAddr}, advert3(1), ChecksumPlain, nil)
+	// Each sends two adverts, because the second neighbour could evict one that has sent only one.
+	for _, from := range []netip.Addr{highAddr, highAddr, lowAddr, lowAddr} {
+		table.RecordAdvert(1, Origin{Interface: "eth0", From: from}, advert3(1), ChecksumPlain, nil)
+	}
 	found := 0
 	for _, n := range table.Neighbours(1) {
 		if n.From == highAddr || n.From == lowAddr {
 			found++
-			if n.MAC != nil || n.Priority != 1 || n.Adverts != 1 || n.First != 1 {
-				t.Errorf("reused entry for %v = %+v, want no MAC, and priority, advert count and first time all 1",
+			if n.MAC != nil || n.Priority != 1 || n.Adverts != 2 || n.First != 1 {
+				t.Errorf("reused entry for %v = %+v, want no MAC, priority 1, 2 adverts and first time 1",
 					n.From, n)
 			}
 		}
