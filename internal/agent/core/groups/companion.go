@@ -62,7 +62,7 @@ func (r *groupRouters) blockReasonOf(a *groupRouters) string {
 	}
 	// A router with a lower priority also stays Active until the advertiser takes over from it.
 	isTakingOver := a.lifecycle.phase == binding || a.lifecycle.phase == active
-	if r.isOwner() && !isTakingOver && r.shared.Now < a.ExternalActiveUntil() {
+	if r.isOwner() && !isTakingOver && a.IsExternalActive(r.shared.Now) {
 		return nodestatus.ReasonOutranked
 	}
 	return ""

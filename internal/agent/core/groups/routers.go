@@ -121,6 +121,17 @@ func (g *group) hasYielded() bool {
 	return ok
 }
 
+// HasExternalActive reports whether this node receives the adverts of an Active VRRP router outside
+// the cluster, for the named group or for a group with which it yields.
+func (gs *Groups) HasExternalActive(name string) bool {
+	g := gs.table.byName[name]
+	if g == nil {
+		return false
+	}
+	isActive := func(r *groupRouters) bool { return r.IsExternalActive(gs.shared.Now) }
+	return isActive(&g.vrrp) || slices.ContainsFunc(g.vrrp.advertisers, isActive)
+}
+
 // updateRouters re-evaluates for all virtual routers which adverts they can send.
 func (gs *Groups) updateRouters() {
 	for _, g := range gs.table.all() {

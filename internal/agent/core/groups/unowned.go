@@ -123,7 +123,7 @@ func (u *unownedService) couldTakeGroupBack() bool {
 // mayRunElsewhere reports whether another host may have the group without this node having applied
 // an assignment that says so.
 func (u *unownedService) mayRunElsewhere() bool {
-	if !u.shared.HasQuorum() || u.shared.DiskErr != nil || u.shared.Now < u.vrrp.ExternalActiveUntil() {
+	if !u.shared.HasQuorum() || u.shared.DiskErr != nil || u.vrrp.IsExternalActive(u.shared.Now) {
 		return true
 	}
 	return u.shared.AnyOtherNode(func(n fsm.Node) bool {

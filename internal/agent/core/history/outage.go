@@ -34,11 +34,16 @@ type ServiceEnd struct {
 }
 
 // OnPeerGroups records which groups a peer serves, from a renewal whose list of groups has been
-// expanded. A group that was yielded to a VRRP router outside the cluster counts as served.
-func (r *Recorder) OnPeerGroups(renewal election.Renewal) {
+// expanded.
+//
+// A group that was yielded to a VRRP router outside the cluster counts as served. But an owner also
+// reports PhaseYielded while nobody serves the group, such as when it listens for adverts after a
+// restart. That phase therefore counts only if hasExternalActive is true for the group.
+func (r *Recorder) OnPeerGroups(renewal election.Renewal, hasExternalActive func(group string) bool) {
 	sentAt := r.localTime(renewal.From, renewal.Stamp)
 	for _, s := range renewal.Groups {
-		if s.Phase != election.PhaseServing && s.Phase != election.PhaseYielded {
+		isServedExternally := s.Phase == election.PhaseYielded && hasExternalActive(s.Group)
+		if s.Phase != election.PhaseServing && !isServedExternally {
 			continue
 		}
 		if g := r.groups[s.Group]; g != nil && sentAt > g.lastServed.at {

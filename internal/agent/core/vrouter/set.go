@@ -325,6 +325,9 @@ func (s *Set) ExternalActiveUntil() (until election.Instant) {
 	return until
 }
 
+// IsExternalActive reports whether an external router of any priority counts as Active.
+func (s *Set) IsExternalActive(now election.Instant) bool { return now < s.ExternalActiveUntil() }
+
 // Outranked returns the highest-priority external router that outranks the cluster.
 func (s *Set) Outranked() (strongest vrrpcompat.Rival, found bool) {
 	for _, vr := range s.Routers {
