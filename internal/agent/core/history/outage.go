@@ -21,7 +21,7 @@ type serviceRecord struct {
 	node  fsm.InstanceID
 	at    election.Instant // on this node's clock; zero if there is no evidence
 	epoch uint64           // the latest assignment that is known to have been served
-	ended bool             // the node has stated that it stopped serving at that instant
+	ended bool             // the node stated that it stopped then, and no owner has yielded since
 }
 
 // A ServiceEnd describes an active group at the instant at which this node closes it.
@@ -36,18 +36,23 @@ type ServiceEnd struct {
 // OnPeerGroups records which groups a peer serves, from a renewal whose list of groups has been
 // expanded.
 //
-// A group that was yielded to a VRRP router outside the cluster counts as served. But an owner also
-// reports PhaseYielded while nobody serves the group, such as when it listens for adverts after a
-// restart. That phase therefore counts only if hasExternalActive is true for the group.
+// An owner reports PhaseYielded if a VRRP router outside the cluster serves the group, but also if
+// nobody does, such as while it listens for adverts after a restart. The phase therefore counts as
+// service only if hasExternalActive is true for the group.
 func (r *Recorder) OnPeerGroups(renewal election.Renewal, hasExternalActive func(group string) bool) {
 	sentAt := r.localTime(renewal.From, renewal.Stamp)
 	for _, s := range renewal.Groups {
-		isServedExternally := s.Phase == election.PhaseYielded && hasExternalActive(s.Group)
-		if s.Phase != election.PhaseServing && !isServedExternally {
+		if s.Phase != election.PhaseServing && s.Phase != election.PhaseYielded {
 			continue
 		}
-		if g := r.groups[s.Group]; g != nil && sentAt > g.lastServed.at {
+		g := r.groups[s.Group]
+		switch {
+		case g == nil, sentAt <= g.lastServed.at:
+		case s.Phase == election.PhaseServing, hasExternalActive(s.Group):
 			g.lastServed = serviceRecord{node: renewal.From, at: sentAt, epoch: s.Epoch}
+		default:
+			// The owner may yield to a router whose unicast adverts do not reach this node.
+			g.lastServed.ended = false
 		}
 	}
 }
@@ -143,7 +148,7 @@ func (g *Group) sawOutageBegin(now election.Instant) bool {
 		_, known := g.measureOutage()
 		return known
 	}
-	// The owner has fallen silent, or keeps reporting that it has yielded the group.
+	// The owner has fallen silent, or keeps reporting PhaseYielded.
 	isSilent := now.Sub(last.at) >= g.shared.Lease
 	lastSeen := g.shared.Detector.LastSeenByMajority(now, last.node, g.shared.VoterLog.Last)
 	return isSilent && lastSeen.Sub(last.at) <= maxUnexplainedLeases*g.shared.Lease
