@@ -231,8 +231,8 @@ type TakeoverTiming struct {
 	Epoch                    uint64
 	Waited, Bound, Announced time.Duration // see FailoverPhases
 	// Outage is the time from when any node was last known to serve the group until the first
-	// announcement. StartUnknown is set instead if the new owner cannot tell. Both require format
-	// version 8.
+	// announcement. If the new owner cannot tell, it sets StartUnknown, and Outage is the part that it
+	// has measured, or zero. Both require format version 8.
 	Outage       time.Duration `json:",omitempty"`
 	StartUnknown bool          `json:",omitempty"`
 	// The remaining fields are set for a group with a before_active hook, and require format version

@@ -17,6 +17,7 @@ type Group struct {
 	// the epoch, which resets timings.
 	stopOutcome fsm.StopOutcome
 	lastServed  serviceRecord
+	yield       yieldRecord
 	lapse       lapse
 }
 

@@ -14,6 +14,7 @@ import (
 
 // maxUnexplainedLeases is by how many leases an outage without a reported start may exceed its
 // phases. Beyond that, this node was probably out of contact with an owner that was still serving.
+// It also limits for how long a yielded owner is assumed to be merely waiting.
 const maxUnexplainedLeases = 3
 
 // A serviceRecord is the latest evidence that a node served a group.
@@ -21,7 +22,14 @@ type serviceRecord struct {
 	node  fsm.InstanceID
 	at    election.Instant // on this node's clock; zero if there is no evidence
 	epoch uint64           // the latest assignment that is known to have been served
-	ended bool             // the node stated that it stopped then, and no owner has yielded since
+	ended bool             // the node stated that it stopped then, and no owner has yielded for long since
+}
+
+// A yieldRecord describes the reports of PhaseYielded under one assignment, made while this node
+// received no external adverts.
+type yieldRecord struct {
+	since  election.Instant // the first report, on this node's clock
+	latest serviceRecord
 }
 
 // A ServiceEnd describes an active group at the instant at which this node closes it.
@@ -46,14 +54,31 @@ func (r *Recorder) OnPeerGroups(renewal election.Renewal, hasExternalActive func
 			continue
 		}
 		g := r.groups[s.Group]
+		report := serviceRecord{node: renewal.From, at: sentAt, epoch: s.Epoch}
 		switch {
 		case g == nil, sentAt <= g.lastServed.at:
 		case s.Phase == election.PhaseServing, hasExternalActive(s.Group):
-			g.lastServed = serviceRecord{node: renewal.From, at: sentAt, epoch: s.Epoch}
+			g.lastServed = report
 		default:
-			// The owner may yield to a router whose unicast adverts do not reach this node.
-			g.lastServed.ended = false
+			g.onUnexplainedYield(report)
 		}
+	}
+}
+
+// onUnexplainedYield records a report of PhaseYielded for which this node knows of no external router.
+// After a short time, the owner has probably just waited. After a long one, it may have yielded to a
+// router whose unicast adverts do not reach this node, so the end of service is no longer certain.
+func (g *Group) onUnexplainedYield(report serviceRecord) {
+	y := &g.yield
+	if report.at <= y.latest.at {
+		return
+	}
+	if report.epoch != y.latest.epoch || y.latest.at < g.lastServed.at {
+		y.since = report.at
+	}
+	y.latest = report
+	if report.at.Sub(y.since) > maxUnexplainedLeases*g.shared.Lease {
+		g.lastServed.ended = false
 	}
 }
 
@@ -102,10 +127,18 @@ func (g *Group) earliestCutoff(end ServiceEnd) election.Instant {
 	return end.Deadline.Add(-margin)
 }
 
-// measureOutage returns an upper bound on the outage that this node's takeover has just ended, or
-// false if this node has no useful one.
+// measureOutage returns an upper bound on the outage that this node's takeover has just ended. If this
+// node has no useful one, it returns false and the part of the outage after an owner last yielded, if any.
 func (g *Group) measureOutage() (time.Duration, bool) {
-	last := g.lastServed
+	outage, known := g.outageSince(g.lastServed)
+	if !known && g.yield.latest.at > g.lastServed.at {
+		outage, _ = g.outageSince(g.yield.latest)
+	}
+	return outage, known
+}
+
+// outageSince returns the time since the given record, or false if a node may have served the group later.
+func (g *Group) outageSince(last serviceRecord) (time.Duration, bool) {
 	if last.at == 0 || last.at < g.recorder.lostTimeAt { // no evidence, or the clock has stood still since
 		return 0, false
 	}
@@ -145,7 +178,7 @@ func (g *Group) sawOutageBegin(now election.Instant) bool {
 	case last.ended:
 		return true
 	case last.epoch != current.Epoch:
-		_, known := g.measureOutage()
+		_, known := g.outageSince(last)
 		return known
 	}
 	// The owner has fallen silent, or keeps reporting PhaseYielded.
