@@ -134,7 +134,7 @@ func TestOutageAfterOwnerReturnsInOtherRole(t *testing.T) {
 	returnAsReplica := func(s outageStory) map[string]*fsm.Event {
 		s.Advance(away)
 		s.otherReports(election.PhaseYielded, checking)
-		s.assign(fsm.InstanceID{}, fsm.ReasonAllFail)
+		s.assign(fsm.InstanceID{}, fsm.ReasonNoHealthyNode)
 		s.Advance(unowned)
 		return s.takeOver(fsm.ReasonCheckRecovered)
 	}
