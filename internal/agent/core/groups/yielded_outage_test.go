@@ -69,11 +69,11 @@ func (s outageStory) otherReports(phase election.Phase, d time.Duration) {
 
 // otherReleases lets the other node state that it has just stopped serving.
 func (s outageStory) otherReleases() {
-	release := election.Release{Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: s.Other.ID}, Boot: election.BootID{2}}
+	var groups []election.GroupRelease
 	for _, name := range storyGroups {
-		release.Groups = append(release.Groups, election.GroupRelease{Group: name, At: s.Now, ServedUntil: s.Now})
+		groups = append(groups, election.GroupRelease{Group: name, At: s.Now, ServedUntil: s.Now})
 	}
-	s.Step(core.Datagram{Message: release})
+	s.ReceiveRelease(groups...)
 }
 
 // takeOver assigns the groups to the node under test, and returns the events of that change.

@@ -14,7 +14,7 @@ import (
 
 // maxUnexplainedLeases is by how many leases an outage without a reported start may exceed its
 // phases. Beyond that, this node was probably out of contact with an owner that was still serving.
-// It also limits for how long a yielded owner is assumed to be merely waiting.
+// The same limit applies to how long an owner may report PhaseYielded; see onUnexplainedYield.
 const maxUnexplainedLeases = 3
 
 // A serviceRecord is the latest evidence that a node served a group.
@@ -45,8 +45,8 @@ type ServiceEnd struct {
 // expanded.
 //
 // An owner reports PhaseYielded if a VRRP router outside the cluster serves the group, but also if
-// nobody does, such as while it listens for adverts after a restart. The phase therefore counts as
-// service only if hasExternalActive is true for the group.
+// no host does, such as while the owner listens for adverts after a restart. The phase therefore counts
+// as service only if hasExternalActive is true for the group.
 func (r *Recorder) OnPeerGroups(renewal election.Renewal, hasExternalActive func(group string) bool) {
 	sentAt := r.localTime(renewal.From, renewal.Stamp)
 	for _, s := range renewal.Groups {

@@ -289,13 +289,7 @@ func TestRemovedOwnerKeepsServing(t *testing.T) {
 			Reason: fsm.ReasonOwnerRemoved,
 		},
 	})
-	s.Step(Datagram{
-		Message: election.Release{
-			Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: s.Other.ID},
-			Boot:   election.BootID{2},
-			Groups: []election.GroupRelease{{Group: "web", At: s.Now}},
-		},
-	})
+	s.ReceiveRelease(election.GroupRelease{Group: "web", At: s.Now})
 	s.Step(Datagram{Message: election.Release{Sender: election.Sender{Cluster: fsm.ClusterID{8}, From: s.Other.ID}}})
 	s.Advance(30 * time.Millisecond)
 	if v := s.VIP(); v.State != "active" {
