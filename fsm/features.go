@@ -3,13 +3,11 @@ package fsm
 import (
 	"fmt"
 	"slices"
-
-	"github.com/quorate/quorate/internal/protocol/feature"
 )
 
 // A gatedSetting is a setting of the cluster configuration that requires a minimum format version.
 type gatedSetting struct {
-	gate  feature.Gate
+	gate  Gate
 	usage string // completes a sentence whose subject is the result of firstUser
 	// firstUser names the first group, health check or set of hooks that has the feature. It returns
 	// "" if there is none.
@@ -17,24 +15,24 @@ type gatedSetting struct {
 }
 
 var gatedSettings = []gatedSetting{
-	{feature.BGP, "uses announce: bgp", firstGroup(Group.UsesBGP)},
-	{feature.SharedLinkLocal, "shares a link-local address with a group on another link", firstSharedLinkLocal},
-	{feature.KeepConnections, "uses keep_connections", firstGroup(func(g Group) bool { return g.KeepFor > 0 })},
-	{feature.KeepOnFailover, "uses keep_connections_on_failover",
+	{gateBGP, "uses announce: bgp", firstGroup(Group.UsesBGP)},
+	{gateSharedLinkLocal, "shares a link-local address with a group on another link", firstSharedLinkLocal},
+	{gateKeepConnections, "uses keep_connections", firstGroup(func(g Group) bool { return g.KeepFor > 0 })},
+	{gateKeepOnFailover, "uses keep_connections_on_failover",
 		firstGroup(func(g Group) bool { return g.KeepOnFailover > 0 })},
-	{feature.HookRetries, "uses retries for hooks", firstHooks(func(h Hooks) bool { return h.Retries > 0 })},
-	{feature.CheckModes, "uses selects_role or owner_only",
+	{gateHookRetries, "uses retries for hooks", firstHooks(func(h Hooks) bool { return h.Retries > 0 })},
+	{gateCheckModes, "uses selects_role or owner_only",
 		firstCheck(func(c Check) bool { return c.SelectsRole || c.OwnerOnly })},
-	{feature.BeforeActiveHook, "uses a before_active hook",
+	{gateBeforeActiveHook, "uses a before_active hook",
 		firstHooks(func(h Hooks) bool { return len(h.BeforeActive) > 0 })},
-	{feature.HookRerun, "uses rerun for hooks", firstHooks(func(h Hooks) bool { return h.Rerun != RerunAuto })},
-	{feature.KeepChildren, "uses keep_children",
+	{gateHookRerun, "uses rerun for hooks", firstHooks(func(h Hooks) bool { return h.Rerun != RerunAuto })},
+	{gateKeepChildren, "uses keep_children",
 		firstCheck(func(c Check) bool { return c.Command != nil && c.Command.KeepChildren })},
-	{feature.PermanentAddresses, "has a permanent address", firstGroup(Group.hasPermanentAddress)},
-	{feature.AdvertInterface, "uses vrrp.interface", firstGroup(func(g Group) bool { return g.VRRP.Interface != "" })},
-	{feature.FullWeights, "uses selects_role with a weight",
+	{gatePermanentAddresses, "has a permanent address", firstGroup(Group.hasPermanentAddress)},
+	{gateAdvertInterface, "uses vrrp.interface", firstGroup(func(g Group) bool { return g.VRRP.Interface != "" })},
+	{gateFullWeights, "uses selects_role with a weight",
 		firstCheck(func(c Check) bool { return c.SelectsRole && c.Weight != 0 })},
-	{feature.DaemonStopHook, "uses a stop hook", firstHooks(func(h Hooks) bool { return len(h.Stop) > 0 })},
+	{gateDaemonStopHook, "uses a stop hook", firstHooks(func(h Hooks) bool { return len(h.Stop) > 0 })},
 }
 
 // checkFeatureLevels rejects a configuration that uses a feature newer than the cluster's format
@@ -47,7 +45,7 @@ func (s *State) checkFeatureLevels(d Document) error {
 		}
 		if user := f.firstUser(d); user != "" && f.firstUser(s.Document) == "" {
 			return fmt.Errorf("%w: %s %s, which requires cluster format version %d, but the cluster is at "+
-				"version %d: %w", ErrBadDocument, user, f.usage, f.gate.Level(), s.Level, feature.ErrLevelTooLow)
+				"version %d: %w", ErrBadDocument, user, f.usage, f.gate.Level(), s.Level, ErrLevelTooLow)
 		}
 	}
 	return nil

@@ -3,8 +3,6 @@ package fsm
 import (
 	"reflect"
 	"slices"
-
-	"github.com/quorate/quorate/internal/protocol/feature"
 )
 
 // A weighted health check that fails on a standby is either a fault, or selects a role. Once it has passed
@@ -50,7 +48,7 @@ func (d *Document) checksByName() map[string]*Check {
 
 // applyFullWeights records Report.FullWeights, unless the configuration has changed since the observation.
 func (s *State) applyFullWeights(r *FullWeights) {
-	if r == nil || r.Revision != s.Document.Revision || !feature.FullWeights.In(s.Level) {
+	if r == nil || r.Revision != s.Document.Revision || !gateFullWeights.In(s.Level) {
 		return
 	}
 	sums := s.Document.ComparableWeights()

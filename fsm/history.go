@@ -6,7 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorate/quorate/internal/protocol/feature"
 	"github.com/quorate/quorate/internal/util/enum"
 )
 
@@ -362,7 +361,7 @@ func (s *State) applyReport(index uint64, c Command) {
 			e.Phases.Bound = max(0, o.Bound)
 			e.Phases.Announced = max(0, o.Announced)
 			e.StartUnknown = e.StartUnknown || o.StartUnknown
-			if feature.CappedOutages.In(s.Level) {
+			if gateCappedOutages.In(s.Level) {
 				e.capBefore(o)
 			}
 			e.extendOutage(o.Outage)

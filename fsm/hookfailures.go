@@ -4,8 +4,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-
-	"github.com/quorate/quorate/internal/protocol/feature"
 )
 
 const (
@@ -35,7 +33,7 @@ func (s *State) HookFailure(group string) string {
 // date. The errors argument has the latest outcome on that node by group, with "" for success. The
 // result is nil if the record is current, or if the cluster's format version cannot store it.
 func (s *State) NewHookReport(node InstanceID, errors map[string]string) *Report {
-	if !feature.HookFailures.In(s.Level) {
+	if !gateHookFailures.In(s.Level) {
 		return nil
 	}
 	var results []HookResult

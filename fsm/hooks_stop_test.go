@@ -6,8 +6,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/quorate/quorate/internal/protocol/feature"
 )
 
 func TestStopHookRequiresFormatVersion(t *testing.T) {
@@ -21,7 +19,7 @@ func TestStopHookRequiresFormatVersion(t *testing.T) {
 		replace := Command{Replace: &Replace{Seen: 1, Document: d}}
 		want := user + " uses a stop hook, which requires cluster format version 11"
 		_, err := old.Apply(100, 1, replace)
-		if !errors.Is(err, feature.ErrLevelTooLow) || !strings.Contains(err.Error(), want) {
+		if !errors.Is(err, ErrLevelTooLow) || !strings.Contains(err.Error(), want) {
 			t.Errorf("Apply(stop hook) at level 10 = %v, want ErrLevelTooLow with %q", err, want)
 		}
 		mustApply(t, upgraded, replace)

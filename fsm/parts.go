@@ -6,8 +6,6 @@ import (
 	"slices"
 	"strings"
 	"unicode"
-
-	"github.com/quorate/quorate/internal/protocol/feature"
 )
 
 // minPartRevisions is how many revisions in the history are reserved for each named part. A part's
@@ -86,9 +84,9 @@ func (s *State) checkParts(d Document) error {
 	for _, part := range append(d.Parts(), d.Part) {
 		switch {
 		case part == "":
-		case !feature.ConfigParts.In(s.Level):
+		case !gateConfigParts.In(s.Level):
 			return fmt.Errorf("%w: part %q: parts require cluster format version %d, but the cluster is at version %d: %w",
-				ErrBadDocument, part, feature.ConfigParts.Level(), s.Level, feature.ErrLevelTooLow)
+				ErrBadDocument, part, gateConfigParts.Level(), s.Level, ErrLevelTooLow)
 		case len(part) > MaxGroupName || strings.ContainsFunc(part, unicode.IsControl):
 			return fmt.Errorf("%w: part %q: the name must be at most %d bytes long and contain no control characters",
 				ErrBadDocument, part, MaxGroupName)

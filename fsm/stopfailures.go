@@ -1,10 +1,6 @@
 package fsm
 
-import (
-	"slices"
-
-	"github.com/quorate/quorate/internal/protocol/feature"
-)
+import "slices"
 
 // This file records the results of the hooks that, unlike the active hook, can fail on any node.
 
@@ -39,7 +35,7 @@ func (s *State) StopHookFailures(group string) (failures []NodeHookResult) {
 // carry to bring the record up to date, as far as they fit into one Report. It returns none below
 // format version 8.
 func (s *State) UnrecordedHookResults(results []NodeHookResult) (unrecorded []NodeHookResult) {
-	if !feature.StopFailures.In(s.Level) {
+	if !gateStopFailures.In(s.Level) {
 		return nil
 	}
 	for _, r := range results {

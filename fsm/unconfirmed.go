@@ -5,8 +5,6 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
-
-	"github.com/quorate/quorate/internal/protocol/feature"
 )
 
 // An UnconfirmedHold lists VIPs that a node might still be serving without a confirmed lease
@@ -39,7 +37,7 @@ const maxUnconfirmedHolds = 4096
 //quorate:rule list-unconfirmed-holders
 func (s *State) addUnconfirmedHold(index uint64, node InstanceID, lost []netip.Addr) {
 	_, removed := s.Retired[node]
-	if !feature.UnconfirmedHolds.In(s.Level) || removed || node.IsZero() || len(lost) == 0 {
+	if !gateUnconfirmedHolds.In(s.Level) || removed || node.IsZero() || len(lost) == 0 {
 		return
 	}
 	same := func(h UnconfirmedHold) bool { return h.Node == node && slices.Equal(h.Addresses, lost) }
@@ -50,7 +48,7 @@ func (s *State) addUnconfirmedHold(index uint64, node InstanceID, lost []netip.A
 // trackOwnerChange records the VIPs that the current owner of a group may still hold after the
 // group is assigned to another node.
 func (s *State) trackOwnerChange(index uint64, g *Group, to InstanceID) {
-	if !feature.UnconfirmedHolds.In(s.Level) {
+	if !gateUnconfirmedHolds.In(s.Level) {
 		return
 	}
 	owner := s.Assignments[g.Name].Owner

@@ -3,12 +3,11 @@ package arch
 // basePackages lists the packages of layerBase, sorted by path.
 var basePackages = []packageSpec{
 	{
-		path:  "fsm",
-		layer: layerBase,
-		pure:  true,
-		peerImports: []string{"internal/protocol/feature", "internal/util/enum", "internal/util/slicesx",
-			"internal/util/humanize"},
-		purpose: "the replicated state machine and the placement of groups on nodes",
+		path:        "fsm",
+		layer:       layerBase,
+		pure:        true,
+		peerImports: []string{"internal/util/enum", "internal/util/slicesx", "internal/util/humanize"},
+		purpose:     "the replicated state machine and the placement of groups on nodes",
 	},
 	{
 		path:    "internal/initsys",
@@ -21,12 +20,6 @@ var basePackages = []packageSpec{
 		layer:   layerBase,
 		pure:    true,
 		purpose: "the values on which all nodes and a shared witness must agree",
-	},
-	{
-		path:    "internal/protocol/feature",
-		layer:   layerBase,
-		pure:    true,
-		purpose: "the features that each cluster format version enables",
 	},
 	{
 		path:    "internal/util/checksum",
