@@ -157,7 +157,8 @@ func acceptHello(
 	}
 	if refusal == nil && admit != nil && !admit(f.Instance) {
 		refusal = &RefusedError{Reason: NotAdmitted, Detail: fmt.Sprintf(
-			"this node agreed to bootstrap a cluster that does not include instance %s", f.Instance.Short())}
+			"instance %s is not in the cluster that this node agreed to bootstrap, was removed, or is not known "+
+				"to run a supported version", f.Instance.Short())}
 	}
 	if refusal != nil {
 		// A write error is ignored: the peer is refused whether or not it learns the reason.

@@ -14,8 +14,8 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// scan reads the newest intact snapshot and the log, to determine the voter sets, the cluster ID
-// and where the log ends at startup (s.AtStart).
+// scan reads the newest intact snapshot and the log, to determine the voter sets, the cluster ID,
+// s.RaiseIndex and where the log ends at startup (s.AtStart).
 func (s *Stores) scan() error {
 	meta, state, err := newestSnapshot(s.Snapshots.SnapshotStore)
 	if err != nil {
@@ -28,6 +28,9 @@ func (s *Stores) scan() error {
 		// forever to catch up.
 		s.AtStart.LastCommand = state.Index
 		s.Cluster = state.Cluster
+		if state.Level >= fsm.MinLevel {
+			s.RaiseIndex = state.Index
+		}
 	}
 	first, last, err := s.logBounds()
 	if err != nil {
@@ -57,9 +60,7 @@ func (s *Stores) scan() error {
 		s.Voters.onStored([]*raft.Log{e})
 		if i > meta.Index && e.Type == raft.LogCommand {
 			s.AtStart.LastCommand = i
-			if s.Cluster.IsZero() {
-				s.Cluster = formedClusterID(e)
-			}
+			s.scanCommand(e)
 		}
 		s.AtStart.LastTerm = max(s.AtStart.LastTerm, e.Term)
 	}
@@ -69,12 +70,18 @@ func (s *Stores) scan() error {
 	return nil
 }
 
-// formedClusterID returns the cluster ID in e if e is a Form command, and zero otherwise.
-func formedClusterID(e *raft.Log) (c fsm.ClusterID) {
-	if cmd, err := fsm.DecodeCommand(e.Data); err == nil && cmd.Form != nil {
-		c = cmd.Form.Cluster
+// scanCommand sets s.Cluster or s.RaiseIndex if the command in e is the first to determine it.
+func (s *Stores) scanCommand(e *raft.Log) {
+	if !s.Cluster.IsZero() && s.RaiseIndex != 0 {
+		return
 	}
-	return c
+	switch cmd, err := fsm.DecodeCommand(e.Data); {
+	case err != nil: // the node stops at the entry if it is ever committed
+	case cmd.Form != nil && s.Cluster.IsZero():
+		s.Cluster = cmd.Form.Cluster
+	case cmd.Raise != nil && cmd.Raise.Level >= fsm.MinLevel && s.RaiseIndex == 0:
+		s.RaiseIndex = e.Index
+	}
 }
 
 // checkContiguous returns an error if entries are missing: either there is a gap between the newest

@@ -77,6 +77,9 @@ type Stores struct {
 	// These fields describe the stores as they were when they were opened.
 	AtStart election.StartupLogPosition
 	Cluster fsm.ClusterID // zero if the log belonged to no cluster
+	// RaiseIndex is the index of the command that raises the cluster to fsm.MinLevel, or of a later
+	// one if a snapshot has replaced it. It is zero if there is none.
+	RaiseIndex uint64
 	// KnownCommitted is the index of an entry that is known to be committed, or zero.
 	KnownCommitted uint64
 
