@@ -182,7 +182,8 @@ func (w *World) raftReachable(from, to int) bool {
 // sendRaftRequest reports whether a host has a working Raft connection to another, apart from the
 // faults that raftReachable covers.
 func (w *World) sendRaftRequest(from, to *host) bool {
-	return w.mayDialRaft(from, to) && w.useConnection(from, to)
+	isAllowed := w.mayDialRaft(from, to) && from.mayUseRaftWith(to) && to.mayUseRaftWith(from)
+	return isAllowed && w.useConnection(from, to)
 }
 
 // campaignSoon starts a forced election on h after the time that such a request takes.
@@ -195,7 +196,7 @@ func (w *World) campaign(i int, mode raftmodel.Campaign) bool {
 	h := w.hosts[i]
 	isHandover := h.raftState.askedToLead
 	h.raftState.askedToLead = false
-	if !h.isRunning() || w.raft.IsLeader(i) {
+	if !h.isRunning() || w.raft.IsLeader(i) || w.nonCandidates.Has(i) {
 		return false
 	}
 	if w.env.ExactElections && h.isSharedWitness() || !h.tryRaftWrite() {
@@ -395,6 +396,7 @@ func (w *World) applySoon(h *host) {
 			return
 		}
 		h.resolveProposals()
+		h.stopIfOutdated()
 		w.applySoon(h)
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/fsm"
 )
 
 // storyConditions holds the conditions for `when`, `expect` and `refute`. The arguments are written
@@ -49,6 +50,8 @@ var storyConditions = map[string]func(s *Story, a storyArgs) bool{
 	"path": storyPath,
 	// N: the leader's term is N.
 	"term": func(s *Story, a storyArgs) bool { return s.raft.Term(a.leader().i) == uint64(a.number(0)) },
+	// H: the host has applied the raise to fsm.MinLevel.
+	"raised": func(s *Story, a storyArgs) bool { return s.state(a.host(0)).Level >= fsm.MinLevel },
 	// H: the host's latest renewal reports its voter as ready, like /readyz.
 	"ready": storyReady,
 	// D: every outage of 10.0.0.200 so far was at most D.

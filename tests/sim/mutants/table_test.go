@@ -183,11 +183,6 @@ var mutants = []mutant{
 	},
 	{rule: "recheck-holder-on-removal", body: `return false`, test: "./fsm TestRetireWhoMayHoldOn"},
 	{
-		rule: "remove-only-on-current-state",
-		body: `return false`,
-		test: "./tests/sim TestStories/removal-on-a-lagging-node",
-	},
-	{
 		rule: "removed-node-needs-confirmation",
 		body: `return true`,
 		test: "./tests/sim TestRemovedNodeDoesNotHoldUnconfirmed",
@@ -408,6 +403,11 @@ var mutants = []mutant{
 		body: `return w.series.count > 0`,
 		test: "./tests/sim TestStories/companion-serves-vacant-vips",
 	},
+
+	// Builds below fsm.MinLevel.
+	{rule: "no-raft-with-old-builds", body: `return true`, test: "./tests/sim TestStories/new-build-is-not-elected"},
+	{rule: "exit-beside-old-member", body: `return -1`, test: "./tests/sim TestStories/new-majority-beside-old-owner"},
+	{rule: "change-only-after-raise", body: `return nil`, test: "./tests/sim TestStories/removal-before-raise"},
 
 	// At most one cluster with the same name.
 	{rule: "bootstrap-needs-all-known-nodes", body: `return nil`, test: "./election TestDecideFormation"},
