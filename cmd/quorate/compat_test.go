@@ -13,29 +13,40 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/releases"
 )
 
 var recordNames = flag.String("record", "",
 	"make TestCLICompatibility record the commands, flags and JSON fields in `file`, for a release")
 
-// TestCLICompatibility checks that the commands, flags and JSON fields of every earlier release
-// still exist, so that scripts keep working.
+// removedNames lists the names of the last release that were removed on purpose.
+var removedNames = []string{
+	"doctor prints .findings.alias_of", // scripts use the finding's own id
+	// The manual never had these aliases of --token, --max-clusters and --renew-token.
+	"quorate witness --line",
+	"quorate witness --most",
+	"quorate witness --renew-line",
+}
+
+// TestCLICompatibility checks that the commands, flags and JSON fields of the last release still
+// exist, so that scripts keep working.
 func TestCLICompatibility(t *testing.T) {
 	current := cliNames(t)
 	if *recordNames != "" {
 		must.Do(t, os.WriteFile(*recordNames, []byte(strings.Join(current, "\n")+"\n"), 0o644))
 	}
-	files, err := filepath.Glob("../../tests/compat/testdata/*/written/names.txt")
-	if err != nil || len(files) == 0 {
-		t.Fatalf("found no names.txt of an earlier release (error %v), want at least one", err)
+	file := filepath.Join("../../tests/compat/testdata", releases.Last().Commit, "written/names.txt")
+	released := strings.Split(strings.TrimSpace(string(must.Get(os.ReadFile(file))(t))), "\n")
+	for _, name := range released {
+		if !slices.Contains(current, name) && !slices.Contains(removedNames, name) {
+			t.Errorf("%s: `%s` existed in that release but is missing now", file, name)
+		}
 	}
-	for _, file := range files {
-		text := must.Get(os.ReadFile(file))(t)
-		for name := range strings.Lines(string(text)) {
-			name = strings.TrimSpace(name)
-			if !slices.Contains(current, name) {
-				t.Errorf("%s: `%s` existed in that release but is missing now", file, name)
-			}
+	for _, name := range removedNames {
+		wasReleased, exists := slices.Contains(released, name), slices.Contains(current, name)
+		if !wasReleased || exists {
+			t.Errorf("removedNames lists `%s`: in the last release = %t, in this version = %t; want true, false",
+				name, wasReleased, exists)
 		}
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/releases"
 	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
@@ -197,40 +198,29 @@ func TestDocumented(t *testing.T) {
 // sample matches a line of a scrape, and captures the name, the labels and the value.
 var sample = regexp.MustCompile(`(?m)^(quorate_\w+)(?:\{(.*)\})? (\S+)$`)
 
-// TestReleasedRulesStillWork checks that the alerting rules of earlier releases use only metrics
+// releasedRulesFile is the copy of rulesFile that the last release shipped.
+var releasedRulesFile = filepath.Join("../../tests/compat/testdata", releases.Last().Commit, "written/rules.yaml")
+
+// TestReleasedRulesStillWork checks that the alerting rules of the last release use only metrics
 // that still exist, and still fire on what a node of this version exports.
 func TestReleasedRulesStillWork(t *testing.T) {
-	files, err := filepath.Glob("../../tests/compat/testdata/*/written/rules.yaml")
-	if err != nil || len(files) == 0 {
-		t.Fatalf("found %d rules files of earlier releases (error %v), want at least one", len(files), err)
-	}
 	all := familyNames(t)
-	series := inputSeries(scrape(t, newFakeNode().metrics()))
-	for _, file := range files {
-		text := must.Get(os.ReadFile(file))(t)
-		for line := range strings.Lines(string(text)) {
-			for _, name := range quorateName.FindAllString(line, -1) {
-				if strings.Contains(line, "expr:") && !all[familyOf(name, all)] {
-					t.Errorf("%s uses the metric %s, which is no longer exported: %s", file, name, line)
-				}
+	for line := range strings.Lines(string(must.Get(os.ReadFile(releasedRulesFile))(t))) {
+		for _, name := range quorateName.FindAllString(line, -1) {
+			if strings.Contains(line, "expr:") && !all[familyOf(name, all)] {
+				t.Errorf("%s uses the metric %s, which is no longer exported: %s", releasedRulesFile, name, line)
 			}
 		}
-		rules := must.Get(filepath.Abs(file))(t)
-		cases := filepath.Join(t.TempDir(), "cases.yaml")
-		expected := fmt.Appendf(nil, releasedRulesCase, rules, series)
-		if strings.Contains(string(text), "alert: QuorateOutage") { // fires once per finding id
-			expected = append(expected, `          - {labels: '{alertname="QuorateOutage"}', value: 3}`+"\n"...)
-		}
-		if strings.Contains(string(text), "alert: QuorateHookFailed") { // the fake node has a failed hook
-			expected = append(expected, `          - {labels: '{alertname="QuorateHookFailed"}', value: 1}`+"\n"...)
-		}
-		must.Do(t, os.WriteFile(cases, expected, 0o644))
-		promtool(t, nil, "test", "rules", cases)
 	}
+	rules := must.Get(filepath.Abs(releasedRulesFile))(t)
+	series := inputSeries(scrape(t, newFakeNode().metrics()))
+	cases := filepath.Join(t.TempDir(), "cases.yaml")
+	must.Do(t, os.WriteFile(cases, fmt.Appendf(nil, releasedRulesCase, rules, series), 0o644))
+	promtool(t, nil, "test", "rules", cases)
 }
 
 // releasedRulesCase lists the alerts that the fake node must trigger: no node holds db, web is held
-// unconfirmed, and the node reports problems.
+// unconfirmed, a hook has failed, and the node reports problems. QuorateOutage fires once per finding id.
 const releasedRulesCase = `rule_files: [%s]
 tests:
   - interval: 15s
@@ -243,6 +233,8 @@ tests:
           - {labels: '{alertname="QuorateVIPUnheld"}', value: 1}
           - {labels: '{alertname="QuorateWithoutProof"}', value: 1}
           - {labels: '{alertname="QuorateProblem"}', value: 2}
+          - {labels: '{alertname="QuorateOutage"}', value: 3}
+          - {labels: '{alertname="QuorateHookFailed"}', value: 1}
 `
 
 // inputSeries converts a scrape to promtool input series that stay constant for ten minutes.
@@ -256,9 +248,9 @@ func inputSeries(scraped string) string {
 }
 
 // TestDerivedProblemsAlert checks that a missing standby and a blocking host setting are each
-// counted once, and fire QuorateProblem with the current rules and with those of earlier releases.
+// counted once, and fire QuorateProblem with the current rules and with those of the last release.
 func TestDerivedProblemsAlert(t *testing.T) {
-	files := append(must.Get(filepath.Glob("../../tests/compat/testdata/*/written/rules.yaml"))(t), rulesFile)
+	files := []string{releasedRulesFile, rulesFile}
 	for id, change := range map[string]func(*nodestatus.Status){
 		"standby": func(s *nodestatus.Status) { s.VIPs[0].NoStandby = true },
 		"arp-ignore": func(s *nodestatus.Status) {

@@ -24,8 +24,9 @@
 # back afterwards. If only one other node can hold VIPs, the drain moves all groups.
 #
 # The script changes nothing if one of the nodes owns a group that no other node can take, such as
-# a group that follows a database primary. It stops at the first node that does not become ready,
-# and leaves that node drained. Whenever it exits with a node drained, it says so.
+# a group that follows a database primary, or reports that it would not survive a restart. It asks
+# each node about that again just before its restart. It stops at the first node that does not become
+# ready, and leaves that node drained. Whenever it exits with a node drained, it says so.
 set -u
 
 RUN=${RUN:-ssh}
@@ -168,16 +169,40 @@ preempt_is_off() {
 	on "$1" "$QUORATE explain $2 --json" 2>/dev/null | grep -Eq '"placement": *"leader"|"preempt is off'
 }
 
-# drain NODE: drains NODE, or exits. A node that has not been restarted has no reason to stay
-# drained, unless the operator had drained it.
+# restart_problem NODE: prints why NODE must not be restarted, or nothing. Versions that do not check
+# their files never give a reason.
+restart_problem() {
+	tell "$1" status | awk -v node="$1" '
+		NR == 1 { table = !/^[[{]/ }
+		table && / a restart, because / && (at = index(" " $0, " " node " would ")) { reason = substr($0, at) }
+		/"restart_problem":/ { reason = "it reports a restart_problem" }
+		!table && reason && !named && sub(/.*"cause": *"/, "") { sub(/",?$/, ""); reason = $0; named = 1 }
+		END { print NR ? reason : "its status is not available" }'
+}
+
+# restartable NODE: succeeds if NODE can be restarted, and otherwise sets refusal. The daemon examines
+# its files after each request, so the first answers can predate a repair.
+restartable() {
+	for pause in 1 1 1 0; do
+		problem=$(restart_problem "$1")
+		[ -n "$problem" ] || return 0
+		sleep $pause
+	done
+	refusal="$1 would not survive a restart ($problem): run quorate status on it for the repair"
+	return 1
+}
+
+# drain NODE: drains NODE for its restart, or exits. A node that has not been restarted has no reason
+# to stay drained, unless the operator had drained it.
 drain() {
 	was_drained=$(tell "$1" members | records "" name drained | awk -v node="$1" '$1 == node { print $2 }')
 	[ -n "$dry" ] || drained=$1
-	change "$1" "$QUORATE drain $1" && return
+	refusal="failed to drain $1 (see above)"
+	change "$1" "$QUORATE drain $1" && restartable "$1" && return
 	if [ "$was_drained" = false ] && change "$1" "$QUORATE undrain $1"; then
 		drained=
 	fi
-	die "failed to drain $1 (see above); it was not restarted"
+	die "$refusal; it was not restarted"
 }
 
 report_drained() {
@@ -201,6 +226,7 @@ all=$*
 for node in $all; do
 	# After any log entry, a healthy node can count as lagging until its next renewal.
 	await "$node" 5 || die "$node is unhealthy or does not see every node as ready: run quorate status --wait 1s and quorate members on it; nothing was restarted"
+	restartable "$node" || die "$refusal; nothing was restarted"
 	for group in $(groups "$node" "$node"); do
 		! stuck "$node" "$group" || die "no other node can take $group from $node, so a restart would take it down: run quorate explain $group for the reason. If $node is a database primary, run this script without $node, switch the primary over, and run it for $node; nothing was restarted"
 	done

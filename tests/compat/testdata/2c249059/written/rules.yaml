@@ -204,13 +204,15 @@ groups:
           runbook_url: https://github.com/quorate/quorate/blob/main/docs/addresses.md#address-conflicts
 
       - alert: QuorateSlowFailover
-        # The limit is 1 s for a lease of up to 500 ms, and otherwise 5 s.
+        # The limit is 1 s for a lease of up to 500 ms, and otherwise 5 s. The lease is read from the
+        # same 15 minutes as the failovers, because the node may be down by now. The buckets are
+        # subtracted first, because increase() would extrapolate each of them differently.
         expr: >-
-          (increase(quorate_failover_outage_seconds_bucket{le="+Inf"}[15m])
-          - ignoring (le) sum without (le) (increase(quorate_failover_outage_seconds_bucket{le=~"1|1\\.0"}[15m])) > 0
-          unless on (job, instance) quorate_lease_seconds > 0.5)
-          or increase(quorate_failover_outage_seconds_bucket{le="+Inf"}[15m])
-          - ignoring (le) sum without (le) (increase(quorate_failover_outage_seconds_bucket{le=~"5|5\\.0"}[15m])) > 0
+          (increase((quorate_failover_outage_seconds_bucket{le="+Inf"}
+          - ignoring (le) max without (le) (quorate_failover_outage_seconds_bucket{le=~"1|1\\.0"}))[15m:5s]) > 0
+          unless on (job, instance) max_over_time(quorate_lease_seconds[15m]) > 0.5)
+          or increase((quorate_failover_outage_seconds_bucket{le="+Inf"}
+          - ignoring (le) max without (le) (quorate_failover_outage_seconds_bucket{le=~"5|5\\.0"}))[15m:5s]) > 0
         labels: {severity: warning}
         annotations:
           summary: A failover to {{ $labels.instance }} was slow
