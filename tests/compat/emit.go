@@ -18,8 +18,8 @@ import (
 )
 
 // Emit prints samples of the data that this version writes in a cluster with the given format
-// version. Each line has the kind of the sample, a space, and the sample. file must be a
-// configuration file that sets every key.
+// version, which must be fsm.MinLevel or above. Each line has the kind of the sample, a space, and
+// the sample. file must be a configuration file that sets every key.
 //
 // The fixture of a release is the output of that release's own Emit (see
 // docs/maintainers/contributing.md), so the output for a released format version must never change.
@@ -55,7 +55,7 @@ func Emit(out io.Writer, file string, level uint8) error {
 	if _, err := fmt.Fprintf(out, "document %s\n", b); err != nil {
 		return err
 	}
-	for _, d := range datagrams(level) {
+	for _, d := range datagrams() {
 		if _, err := fmt.Fprintf(out, "datagram %s\n", hex.EncodeToString(d)); err != nil {
 			return err
 		}
@@ -110,38 +110,32 @@ func commands(doc fsm.Document, level uint8) []fsm.Command {
 		{Replace: &fsm.Replace{Seen: 1, Document: next, By: "root@n2"}},
 		{Assign: &fsm.Assign{Group: "later", Owner: testNode(1).ID, Reason: fsm.ReasonFirstOwner}},
 		{Retire: &fsm.Retire{Node: testNode(3).ID, By: "root@n2"}},
+		{Raise: &fsm.Raise{Level: level}},
 	}
-	if level > 0 {
-		all = append(all, fsm.Command{Raise: &fsm.Raise{Level: level}})
-	}
-	if level > 1 {
-		routed := next
-		routed.Groups = append(next.Groups[:len(next.Groups):len(next.Groups)], fsm.Group{
-			Name:      "routed",
-			Addresses: []netip.Prefix{netip.MustParsePrefix("10.1.0.1/32")},
-			Announce:  fsm.AnnounceConfig{By: fsm.AnnounceByBGP, Repeat: 1},
-		})
-		all = append(all,
-			// Allows node 2 to keep its VIPs without a quorum.
-			fsm.Command{LetGo: &fsm.LetGo{Node: testNode(1).ID, Index: 11}},
-			fsm.Command{Replace: &fsm.Replace{Seen: 2, Document: routed, By: "root@n1"}},
-			fsm.Command{Assign: &fsm.Assign{Group: "routed", Owner: testNode(1).ID, Reason: fsm.ReasonFirstOwner}},
-			fsm.Command{Assign: &fsm.Assign{Group: "routed", Owner: testNode(2).ID, Seen: 14, Reason: fsm.ReasonLost}})
-	}
-	if level > 11 {
-		// Two groups have no owner for 2 s by the wall clock. The report caps the first outage at the
-		// measured one, and marks the start of the second as unknown.
-		owner := testNode(1).ID
-		all = append(all,
-			fsm.Command{Assign: &fsm.Assign{Group: "later", Seen: 9, Reason: fsm.ReasonNoHealthyNode}},
-			fsm.Command{Assign: &fsm.Assign{Group: "routed", Seen: 15, Reason: fsm.ReasonNoHealthyNode}},
-			fsm.Command{Assign: &fsm.Assign{Group: "later", Owner: owner, Seen: 16, Reason: fsm.ReasonCheckRecovered}},
-			fsm.Command{Assign: &fsm.Assign{Group: "routed", Owner: owner, Seen: 17, Reason: fsm.ReasonCheckRecovered}},
-			fsm.Command{Report: &fsm.Report{Opened: []fsm.TakeoverTiming{
-				{Group: "later", Epoch: 18, Outage: 300 * time.Millisecond},
-				{Group: "routed", Epoch: 19},
-			}}})
-	}
+	routed := next
+	routed.Groups = append(next.Groups[:len(next.Groups):len(next.Groups)], fsm.Group{
+		Name:      "routed",
+		Addresses: []netip.Prefix{netip.MustParsePrefix("10.1.0.1/32")},
+		Announce:  fsm.AnnounceConfig{By: fsm.AnnounceByBGP, Repeat: 1},
+	})
+	all = append(all,
+		// Allows node 2 to keep its VIPs without a quorum.
+		fsm.Command{LetGo: &fsm.LetGo{Node: testNode(1).ID, Index: 11}},
+		fsm.Command{Replace: &fsm.Replace{Seen: 2, Document: routed, By: "root@n1"}},
+		fsm.Command{Assign: &fsm.Assign{Group: "routed", Owner: testNode(1).ID, Reason: fsm.ReasonFirstOwner}},
+		fsm.Command{Assign: &fsm.Assign{Group: "routed", Owner: testNode(2).ID, Seen: 14, Reason: fsm.ReasonLost}})
+	// Two groups have no owner for 2 s by the wall clock. The report caps the first outage at the
+	// measured one, and marks the start of the second as unknown.
+	owner := testNode(1).ID
+	all = append(all,
+		fsm.Command{Assign: &fsm.Assign{Group: "later", Seen: 9, Reason: fsm.ReasonNoHealthyNode}},
+		fsm.Command{Assign: &fsm.Assign{Group: "routed", Seen: 15, Reason: fsm.ReasonNoHealthyNode}},
+		fsm.Command{Assign: &fsm.Assign{Group: "later", Owner: owner, Seen: 16, Reason: fsm.ReasonCheckRecovered}},
+		fsm.Command{Assign: &fsm.Assign{Group: "routed", Owner: owner, Seen: 17, Reason: fsm.ReasonCheckRecovered}},
+		fsm.Command{Report: &fsm.Report{Opened: []fsm.TakeoverTiming{
+			{Group: "later", Epoch: 18, Outage: 300 * time.Millisecond},
+			{Group: "routed", Epoch: 19},
+		}}})
 	for i := range all {
 		all[i].At = time.Date(2026, 12, 1, 10, 0, i, 123_000_000, time.UTC)
 	}
@@ -154,9 +148,8 @@ func commands(doc fsm.Document, level uint8) []fsm.Command {
 	return append(all, fsm.Command{Report: &report})
 }
 
-// datagrams returns a datagram of each kind, with every field set that a cluster with the given
-// format version sends.
-func datagrams(level uint8) (out [][]byte) {
+// datagrams returns a datagram of each kind, with every field set.
+func datagrams() (out [][]byte) {
 	var renewal election.Renewal
 	var answer election.Answer
 	var release election.Release
@@ -164,39 +157,28 @@ func datagrams(level uint8) (out [][]byte) {
 	for _, v := range []any{&renewal, &answer, &release} {
 		populate(reflect.ValueOf(v).Elem(), &n)
 	}
-	if level > 0 {
-		renewal.Raft = election.RaftView{Role: election.RaftLeader, Term: 2}
-		renewal.List = election.Digest{1, 2}
-		answer.Known = election.GroupListStatus{List: election.Digest{1, 2}, All: true}
-	}
-	if level > 1 {
-		renewal.Health.Proven = true
-		renewal.Reaches = []uint32{3, 4}
-		renewal.Others = election.NonvoterReport{Say: election.ReachableOnlyListed, Nodes: []uint32{5}}
-	}
-	renewal.Health.Relays = level > 5
-	renewal.Health.KeepsConnections = level > 6
-	if level > 6 {
-		renewal.Groups[0].KeepsConnections = true
-		renewal.Links = []election.LinkCounters{{Voter: 6, Sent: 7, Received: 8, Echo: 9}}
-	}
-	if level > 7 {
-		renewal.Groups[0].StartFailed = true
-		renewal.Groups[0].Service = election.ServiceStopping
-		renewal.Groups[0].Checks = election.CheckReport{Trend: 1, Subject: 2, OtherRole: true}
-	}
-	if level > 10 {
-		renewal.Raft.SyncTime = 12 * time.Millisecond
-	}
-	if level > 11 {
-		renewal.Groups[0].Checks.Pending = true
-	}
+	renewal.Raft = election.RaftView{Role: election.RaftLeader, Term: 2}
+	renewal.List = election.Digest{1, 2}
+	answer.Known = election.GroupListStatus{List: election.Digest{1, 2}, All: true}
+	renewal.Health.Proven = true
+	renewal.Reaches = []uint32{3, 4}
+	renewal.Others = election.NonvoterReport{Say: election.ReachableOnlyListed, Nodes: []uint32{5}}
+	renewal.Health.Relays = true
+	renewal.Health.KeepsConnections = true
+	renewal.Groups[0].KeepsConnections = true
+	renewal.Links = []election.LinkCounters{{Voter: 6, Sent: 7, Received: 8, Echo: 9}}
+	renewal.Groups[0].StartFailed = true
+	renewal.Groups[0].Service = election.ServiceStopping
+	renewal.Groups[0].Checks = election.CheckReport{Trend: 1, Subject: 2, OtherRole: true}
+	renewal.Raft.SyncTime = 12 * time.Millisecond
+	renewal.Groups[0].Checks.Pending = true
 	out = election.AppendRenewal(out, renewal)
 	out = election.AppendAnswer(out, answer)
 	return election.AppendRelease(out, release)
 }
 
-// laterFields names the fields that format versions 4 and later added, which populate leaves zero.
+// laterFields names the fields that populate leaves zero. It numbers the fields in order, so a new
+// one would change the values in the released samples.
 var laterFields = map[string]bool{
 	"Proven": true, "Reaches": true, "Others": true, "Relays": true, "Failed": true,
 	"Links": true, "KeepsConnections": true, "Lapsed": true, "Cause": true, "Hooks": true, "StartUnknown": true,
@@ -210,8 +192,7 @@ func populate(v reflect.Value, n *int) {
 	switch v.Type() {
 	case reflect.TypeFor[election.RaftView](), reflect.TypeFor[election.Digest](),
 		reflect.TypeFor[election.GroupListStatus]():
-		// Added in format version 1.
-		return
+		return // as for laterFields
 	}
 	*n++
 	switch v.Kind() {
