@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/quorate/quorate/tests/testutil/releases"
 )
 
 // A phase is a set of lanes that run in parallel. The steps of a lane run in order.
@@ -149,7 +151,7 @@ var (
 	lintStep       = makeStep("lint", "lint")
 	// prebuildStep fills Go's build cache with the programs that the end-to-end tests build, so
 	// that the compiler does not compete with their daemons. It also builds the image of their hosts.
-	prebuildStep = makeStep("prebuild", "prebuild")
+	prebuildStep = makeStep("prebuild", "prebuild", "RELEASES="+strings.Join(releases.Built(), " "))
 )
 
 // makeStep returns a step that runs a target of the Makefile at a low priority.
