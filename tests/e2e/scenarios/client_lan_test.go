@@ -50,7 +50,7 @@ func TestClientLANFailure(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	c, client := clientLANCluster(t, "placement: leader")
-	waitForHellos(t, c)
+	waitForHellos()
 	owner := waitForEdgeOwner(t, c)
 	since := lab.Now()
 	waitUntil(t, "the client is served", eventually.Slack, func() bool { return client.Trace().HasReplySince(since) })

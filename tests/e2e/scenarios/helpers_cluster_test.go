@@ -11,7 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/tests/e2e/lab"
 	"github.com/quorate/quorate/tests/testutil/eventually"
@@ -188,26 +187,6 @@ func waitForLevel(t *testing.T, c *lab.Cluster, level uint8) {
 	})
 }
 
-// waitForHellos waits until the nodes have exchanged hello frames on the client LAN. The status
-// does not show that, but the exchange starts once the cluster has reached the current format
-// version.
-func waitForHellos(t *testing.T, c *lab.Cluster) {
-	t.Helper()
-	waitUntil(t, "the status shows the current cluster format version", eventually.Slack, func() bool {
-		return strings.Contains(cliOutput(t, c, c.Nodes[0], "status", "--json"), fmt.Sprintf(`"level": %d`, fsm.Level))
-	})
-	time.Sleep(5 * time.Second)
-}
-
-// startSharedWitness runs `quorate witness` on the third host of a cluster that has not started, and
-// configures the other two to use it.
-func startSharedWitness(t *testing.T, c *lab.Cluster, program ...string) *lab.Witness {
-	t.Helper()
-	w := c.Nodes[2].Host.NewWitness(program...)
-	must.Do(t, w.Start())
-	token := must.Get(w.Token(t.Context()))(t)
-	for _, server := range c.Nodes[:2] {
-		editConfig(t, server, fmt.Sprintf(", %s]", w.Address), fmt.Sprintf("]\nwitness: %q", token))
-	}
-	return w
-}
+// waitForHellos waits until the nodes of a healthy cluster have exchanged hello frames on the client
+// LAN. The status does not show that.
+func waitForHellos() { time.Sleep(5 * time.Second) }

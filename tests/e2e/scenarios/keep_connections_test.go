@@ -171,7 +171,7 @@ func TestHostsKeptOnVirtio(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	c := formedCluster(t, lab.ClusterOptions{IPv6: true, Virtio: true, ExtraGroupKeys: "keep_connections: 10m"})
-	waitForHellos(t, c)
+	waitForHellos()
 	old := ownerOf(t, c)
 	next := c.OtherNode(old)
 	streams := must.Get(c.StartStreams(1, 1<<16, 0))(t)

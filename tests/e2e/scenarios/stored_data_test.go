@@ -174,16 +174,8 @@ func missingFields(was, is any, path string) (out []string) {
 // data directories and JSON output as fixtures.
 func recordStored(t *testing.T, r releases.Release) {
 	t.Helper()
-	old := buildRelease(t, r.Commit)
-	c := newCluster(t, lab.ClusterOptions{IPv6: true, Lease: lab.DefaultLease})
-	for _, n := range c.Nodes {
-		n.Binary = old
-		must.Do(t, n.Start())
-	}
-	waitHealthy(t, c)
-	if r.Level > 0 {
-		waitForLevel(t, c, r.Level)
-	}
+	c := releasedCluster(t, r, lab.ClusterOptions{IPv6: true, Lease: lab.DefaultLease})
+	old := c.Nodes[0].Binary
 	const entries = 1100 // more than the number after which Raft compacts its log
 	for range entries / 2 {
 		mustCLI(t, c, c.Nodes[0], "drain", c.Nodes[2].Name)
