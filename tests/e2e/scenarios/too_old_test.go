@@ -1,0 +1,198 @@
+package scenarios
+
+import (
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/tests/e2e/lab"
+	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/releases"
+	"github.com/quorate/quorate/tests/testutil/tier"
+)
+
+// The tests in this file run releases below fsm.MinLevel, from which there is no rolling upgrade.
+
+// memberTooOld is what this version logs when it exits because of such a member.
+var memberTooOld = []string{"runs version", "too old"}
+
+// forEachTooOld runs test on a cluster of each release in releases.TooOld. Its owner keeps the VIP
+// without a quorum, so new nodes that merely ignored the old ones would add a second owner.
+func forEachTooOld(t *testing.T, test func(*testing.T, *lab.Cluster, releases.Release)) {
+	for _, r := range releases.TooOld() {
+		t.Run(r.Commit, func(t *testing.T) {
+			t.Parallel()
+			test(t, releasedCluster(t, r, lab.ClusterOptions{ExtraGroupKeys: "on_quorum_loss: hold"}), r)
+		})
+	}
+}
+
+// checkLevel checks that the cluster of an old node still has the format version of its release.
+func checkLevel(t *testing.T, n *lab.Node, r releases.Release) {
+	t.Helper()
+	if got := fullStatus(t, n).FormatVersion; got != r.Level {
+		t.Errorf("%s, which runs %s, reports the format version %d, want %d as before", n.Name, r.Commit, got, r.Level)
+	}
+}
+
+// TestUpgradeRefusedBesideOldMembers attempts a rolling upgrade, first of the owner and then of a
+// second node. Both must exit, the old nodes must keep serving, and the rollback must work.
+func TestUpgradeRefusedBesideOldMembers(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	forEachTooOld(t, func(t *testing.T, c *lab.Cluster, r releases.Release) {
+		old, current := c.Nodes[0].Binary, c.Options().Binary
+		first := ownerOf(t, c)
+		rest := c.Without(first)
+		stopNodes(t, first)
+		waitHealthy(t, rest)
+		owner := ownerOf(t, rest)
+		second := rest.OtherNode(owner)
+
+		from := lab.Now()
+		expectExit(t, first, current, memberTooOld...)
+		waitHealthy(t, rest)
+		stopNodes(t, second)
+		expectExit(t, second, current, memberTooOld...)
+		time.Sleep(maxStall + lab.LongLease) // the last old node has no quorum, and its lease expires
+		v := must.Get(c.Judge(from, lab.Now()))(t)
+		if bound := maxStall + v.ProbeGap; v.Outage > bound {
+			t.Errorf("while two upgraded nodes exited, the VIP on %s was down for %v, want at most %v",
+				owner.Name, v.Outage, bound)
+		}
+
+		startWith(t, first, old)
+		startWith(t, second, old)
+		waitHealthy(t, c)
+		checkLevel(t, owner, r)
+	})
+}
+
+// TestUpgradeWithAllNodesStopped stops all nodes, and starts two of them with this version. They must
+// serve with the stored data. The previous owner returns late with the old release, and must exit.
+func TestUpgradeWithAllNodesStopped(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	forEachTooOld(t, func(t *testing.T, c *lab.Cluster, _ releases.Release) {
+		old, current := c.Nodes[0].Binary, c.Options().Binary
+		heir, drained, late := c.Nodes[0], c.Nodes[1], c.Nodes[2]
+		editConfig(t, heir, "vips:\n", "vips:\n  db: {addresses: [10.0.0.201/24], interface: eth0}\n")
+		must.Get(lab.RunCLI(t.Context(), old, "apply", heir.Config, "--socket", heir.Socket))(t)
+		must.Do(t, c.Move(t.Context(), heir, late))
+		mustCLI(t, c, heir, "drain", drained.Name)
+		waitHealthy(t, c)
+		before := storedStateOf(t, heir)
+		stopNodes(t, c.Nodes...) // late is the last, and has nobody to hand the VIP over to
+
+		startWith(t, heir, current)
+		startWith(t, drained, current)
+		waitHealthy(t, c.Without(late))
+		waitForLevel(t, c, fsm.Level)
+		if d := cmp.Diff(before, storedStateOf(t, heir)); d != "" {
+			t.Errorf("the upgrade of two nodes changed the stored state (-want +got):\n%s", d)
+		}
+
+		expectExit(t, late, old, dataTooNew)
+		waitHealthy(t, c.Without(late))
+		startWith(t, late, current)
+		waitUntilFaultTolerant(t, c)
+		if d := cmp.Diff(before, storedStateOf(t, late)); d != "" {
+			t.Errorf("the stored state on the node that was upgraded last differs (-want +got):\n%s", d)
+		}
+	})
+}
+
+// A storedState is the part of the status that an upgrade must not change.
+type storedState struct {
+	ClusterID string `json:"cluster_id"`
+	Revision  uint64
+	VIPs      []struct{ Name string }
+	Members   []struct {
+		Name, Instance string
+		Drained        bool
+	}
+}
+
+func storedStateOf(t *testing.T, n *lab.Node) (s storedState) {
+	t.Helper()
+	getStatus(t, n, &s)
+	return s
+}
+
+// oldPair starts two hosts and a shared witness of releases.TooOldWithWitness. It also returns the
+// instance ID of the witness.
+func oldPair(t *testing.T) (pair *lab.Cluster, w *lab.Witness, witnessID string) {
+	t.Helper()
+	r := releases.TooOldWithWitness
+	old := buildRelease(t, r.Commit)
+	c := newCluster(t, lab.ClusterOptions{ProbeInterval: slowProbes})
+	w = startSharedWitness(t, c, old)
+	pair = c.Without(c.Nodes[2])
+	for _, n := range pair.Nodes {
+		startWith(t, n, old)
+	}
+	witnessID = waitForThreeVotes(t, pair.Nodes...)
+	waitForLevel(t, pair, r.Level)
+	return pair, w, witnessID
+}
+
+// upgradeWitness restarts the witness with this version.
+func upgradeWitness(t *testing.T, pair *lab.Cluster, w *lab.Witness) {
+	t.Helper()
+	must.Do(t, w.Process().Stop(20*time.Second))
+	w.Program = []string{pair.Options().Binary}
+	must.Do(t, w.Start())
+}
+
+// checkPairUpgraded waits until the pair has the current format version and three votes.
+func checkPairUpgraded(t *testing.T, pair *lab.Cluster, w *lab.Witness, witnessID string) {
+	t.Helper()
+	if id := waitForThreeVotes(t, pair.Nodes...); id != witnessID {
+		t.Errorf("after the upgrade, the witness has the instance ID %s, want %s as before", id, witnessID)
+	}
+	waitForLevel(t, pair, fsm.Level)
+	checkNoPanic(t, w.Process())
+}
+
+// TestUpgradeWitnessBeforeOldHosts checks that an upgraded witness votes for old hosts, because it
+// cannot tell when the hosts of each of its clusters are upgraded.
+func TestUpgradeWitnessBeforeOldHosts(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	pair, w, witnessID := oldPair(t)
+	current := pair.Options().Binary
+	upgradeWitness(t, pair, w)
+	waitForThreeVotes(t, pair.Nodes...)
+
+	failed := pair.Node(groupOf(t, pair.Nodes[0]).Owner)
+	survivor := pair.OtherNode(failed)
+	must.Do(t, failed.Process().Kill())
+	waitUntilServing(t, survivor)
+	expectExit(t, failed, current, memberTooOld...)
+	waitUntilServing(t, survivor)
+	checkLevel(t, survivor, releases.TooOldWithWitness)
+
+	stopNodes(t, survivor)
+	startWith(t, survivor, current)
+	waitUntilServing(t, survivor)
+	startWith(t, failed, current)
+	checkPairUpgraded(t, pair, w, witnessID)
+}
+
+// TestUpgradeHostsBeforeOldWitness checks that upgraded hosts exit until the witness is upgraded too.
+func TestUpgradeHostsBeforeOldWitness(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	pair, w, witnessID := oldPair(t)
+	stopNodes(t, pair.Nodes...)
+	for _, n := range pair.Nodes {
+		expectExit(t, n, pair.Options().Binary, memberTooOld...)
+	}
+	upgradeWitness(t, pair, w)
+	for _, n := range pair.Nodes {
+		must.Do(t, n.Start())
+	}
+	checkPairUpgraded(t, pair, w, witnessID)
+}
