@@ -40,7 +40,7 @@ jobs:
     steps:
       - uses: actions/checkout@v6
         with:
-          # The Kubernetes tests build earlier releases, which a shallow clone lacks.
+          # The Kubernetes tests build the last release, which a shallow clone lacks.
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/setup-go

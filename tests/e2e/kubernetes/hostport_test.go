@@ -215,13 +215,13 @@ func (l *hostPortLab) stopController() {
 	must.Do(l.t, l.controllers[l.holder].Stop(eventually.Slack))
 }
 
-// checkRollback replaces the holder's controller by that of f0b6f2b9, and back.
+// checkRollback replaces the holder's controller by that of the last release, and back.
 func (l *hostPortLab) checkRollback() {
 	dir := l.t.TempDir()
 	earlier := filepath.Join(dir, "quorate-services")
-	script := `git -C "$0" archive f0b6f2b9 | tar -x -C "$1" && go build -C "$1/cmd/quorate-services" -trimpath -o "$2"`
-	if out, err := exec.Command("sh", "-c", script, repoRoot, dir, earlier).CombinedOutput(); err != nil {
-		l.t.Fatalf("build quorate-services of f0b6f2b9: %v\n%s", err, out)
+	script := `git -C "$0" archive "$3" | tar -x -C "$1" && go build -C "$1/cmd/quorate-services" -trimpath -o "$2"`
+	if out, err := exec.Command("sh", "-c", script, repoRoot, dir, earlier, lastRelease).CombinedOutput(); err != nil {
+		l.t.Fatalf("build quorate-services of %s: %v\n%s", lastRelease, err, out)
 	}
 	hasRanges := func() bool { return strings.Contains(l.filterTable(), "192.0.2.0/24") }
 	l.setSourceRanges("192.0.2.0/24")

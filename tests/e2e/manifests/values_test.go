@@ -50,7 +50,7 @@ func TestValuesReachEveryPod(t *testing.T) {
 	}
 }
 
-// TestPolicyFollowsExtraArgs renders the chart with flags that worked in release 9e9ceb67.
+// TestPolicyFollowsExtraArgs renders the chart with flags in extraArgs that also have a value of their own.
 func TestPolicyFollowsExtraArgs(t *testing.T) {
 	for _, tc := range []struct {
 		args      []any
@@ -68,7 +68,7 @@ func TestPolicyFollowsExtraArgs(t *testing.T) {
 	}
 }
 
-// TestCapabilitySpellings renders the chart with spellings that release 9e9ceb67 accepted.
+// TestCapabilitySpellings renders the chart with the other spellings of capabilities that it accepts.
 func TestCapabilitySpellings(t *testing.T) {
 	objects := renderChart(t, "quorate", func(v object) {
 		v["daemon"].(object)["extraCapabilities"] = []any{"SYS_RESOURCE", "sys_nice", "CAP_BPF", "cap_perfmon", "all"}
