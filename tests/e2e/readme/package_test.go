@@ -20,31 +20,21 @@ import (
 // lastRelease is the commit whose package the tests upgrade from.
 var lastRelease = releases.Last().Commit
 
-// sandboxedRelease is the last commit whose quorate.service has the sandbox built in.
-const sandboxedRelease = "d55a7e5c"
-
 // currentDist and releasedDist return the directories that hold the packages.
-func currentDist() string               { return filepath.Join(buildDir, "dist") }
-func releasedDist(commit string) string { return filepath.Join(buildDir, commit, "dist") }
+func currentDist() string  { return filepath.Join(buildDir, "dist") }
+func releasedDist() string { return filepath.Join(buildDir, lastRelease, "dist") }
 
 // buildPackage runs `make package` for this architecture, once.
 var buildPackage = sync.OnceValues(func() ([]byte, error) {
 	return exec.Command("make", "-C", "../../..", "package", "ARCHES=amd64", "DIST="+currentDist()).CombinedOutput()
 })
 
-// buildReleasedPackage and buildSandboxedPackage are like buildPackage, for lastRelease and
-// sandboxedRelease.
-var (
-	buildReleasedPackage  = sync.OnceValues(func() ([]byte, error) { return buildPackageAt(lastRelease) })
-	buildSandboxedPackage = sync.OnceValues(func() ([]byte, error) { return buildPackageAt(sandboxedRelease) })
-)
-
-// buildPackageAt runs `make package` in a clone of this repository at the given commit.
-func buildPackageAt(commit string) ([]byte, error) {
+// buildReleasedPackage runs `make package` in a clone of this repository at lastRelease, once.
+var buildReleasedPackage = sync.OnceValues(func() ([]byte, error) {
 	const script = `git clone -q --shared --no-checkout ../../.. "$0" && cd "$0" && git checkout -q "$1" && ` +
 		`make package ARCHES=amd64 DIST=dist`
-	return exec.Command("sh", "-c", script, filepath.Dir(releasedDist(commit)), commit).CombinedOutput()
-}
+	return exec.Command("sh", "-c", script, filepath.Dir(releasedDist()), lastRelease).CombinedOutput()
+})
 
 // startPackageTest starts a parallel test that installs the package. It first builds the current package
 // and any others, so that the compiler does not compete with the daemons of other tests.
@@ -70,11 +60,11 @@ func (h *host) copyPackage(t *testing.T, dist, dir string) {
 	}
 }
 
-// installRelease installs the package of a release, which the manual calls quorate_OLD_amd64.deb.
-func (s *site) installRelease(t *testing.T, commit string) {
+// installRelease installs the package of lastRelease, which the manual calls quorate_OLD_amd64.deb.
+func (s *site) installRelease(t *testing.T) {
 	t.Helper()
 	for _, h := range s.hosts {
-		h.copyPackage(t, releasedDist(commit), "/root/old")
+		h.copyPackage(t, releasedDist(), "/root/old")
 	}
 	s.run(t, "all", "dpkg -i quorate_OLD_amd64.deb")
 }
@@ -86,10 +76,10 @@ func (s *site) install(t *testing.T) {
 }
 
 // TestRollingUpgrade follows the upgrade guide from the package of the last release. It first upgrades
-// and downgrades n1 alone, because the last upgrade raises the format version.
+// and downgrades n1 alone, because the last upgrade may raise the format version.
 func TestRollingUpgrade(t *testing.T) {
 	s := newSite(t, 3, buildReleasedPackage)
-	s.installRelease(t, lastRelease)
+	s.installRelease(t)
 	s.formCluster(t)
 	s.run(t, "n1", "dpkg -i quorate_NEW_amd64.deb && quorate status --wait 2m")
 	s.follow(t, "upgrade.md", "Downgrade", promise{step: waitOnN1, owners: allHosts})
@@ -107,23 +97,23 @@ func runsInstalledProgram(unit string) string {
 	return "cmp /usr/bin/quorate /proc/$(systemctl show -P MainPID " + unit + ")/exe"
 }
 
-// TestPackageLifecycle upgrades a pair that sandboxedRelease has imported from keepalived, restores the
-// sandbox, and purges the package. n2 has a drop-in that extends each list of the old unit.
+// TestPackageLifecycle upgrades a pair that lastRelease has imported from keepalived, enables the
+// sandbox, and purges the package. n2 has a drop-in that extends each list of the sandbox.
 func TestPackageLifecycle(t *testing.T) {
-	s := newSite(t, 3, buildSandboxedPackage)
-	s.installRelease(t, sandboxedRelease)
+	s := newSite(t, 3, buildReleasedPackage)
+	s.installRelease(t)
 	s.hosts["n2"].writeFile(t, dropInDir+"/override.conf", "[Service]\nCapabilityBoundingSet=CAP_DAC_OVERRIDE\n"+
 		"RestrictAddressFamilies=AF_ALG\nRestrictNamespaces=mnt\nProtectHome=read-only\n")
 	s.run(t, "n2", "systemctl daemon-reload")
-	s.run(t, "n3", "systemctl start quorate-witness")
-	s.hosts["n3"].await(t, "quorate witness --token") // the released witness does not report readiness
 	s.preparePair(t, "logger $3")
 	s.migratePairWithoutToken(t)
-	client := s.startClient(t)
 	released := map[string]string{}
 	for _, name := range notN3 {
+		s.enableSandbox(t, name)
 		released[name] = s.hosts[name].confinement(t)
+		s.run(t, name, "rm "+dropInDir+"/00-sandbox.conf && systemctl daemon-reload")
 	}
+	client := s.startClient(t)
 
 	for _, name := range []string{"n3", "n1", "n2"} {
 		s.run(t, name, "dpkg -i quorate_NEW_amd64.deb")
@@ -136,12 +126,10 @@ func TestPackageLifecycle(t *testing.T) {
 
 	for _, name := range notN3 {
 		s.run(t, name, runsInstalledProgram("quorate"))
-		for _, st := range readSteps(t, "security.md", sandboxSection) {
-			s.run(t, name, st.command)
-		}
+		s.enableSandbox(t, name)
 		if diff := cmp.Diff(released[name], s.hosts[name].confinement(t)); diff != "" {
 			t.Errorf("the sandbox on %s differs from that of release %s (-want +got):\n%s",
-				name, sandboxedRelease, diff)
+				name, lastRelease, diff)
 		}
 		s.makeOwner(t, name)
 	}
@@ -151,6 +139,14 @@ func TestPackageLifecycle(t *testing.T) {
 	s.run(t, "all", "rm -rf "+dropInDir) // the operator's files
 	for _, name := range allHosts {
 		s.uninstall(t, name)
+	}
+}
+
+// enableSandbox runs the manual's commands that restart a daemon in the sandbox of its package.
+func (s *site) enableSandbox(t *testing.T, name string) {
+	t.Helper()
+	for _, st := range readSteps(t, "security.md", sandboxSection) {
+		s.run(t, name, st.command)
 	}
 }
 

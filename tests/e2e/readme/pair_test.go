@@ -68,8 +68,8 @@ func (s *site) migratePair(t *testing.T) {
 	s.waitForPair(t)
 }
 
-// migratePairWithoutToken is like migratePair, but copies the key and imports on each host, as every
-// release can.
+// migratePairWithoutToken is like migratePair, but copies the key and imports on each host. It
+// ignores the output of the cutover, so the hosts may run the last release.
 func (s *site) migratePairWithoutToken(t *testing.T) {
 	t.Helper()
 	s.follow(t, "migrate.md", importSection)
