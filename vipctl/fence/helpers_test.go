@@ -112,7 +112,6 @@ func openFence(t *testing.T, h *nstest.Host, kind AttachMode) *Fence {
 		return err
 	})
 	t.Cleanup(func() { f.Close() })
-	f.EnableIPFilter()
 	return f
 }
 

@@ -19,12 +19,11 @@ type nfTables struct {
 	vips atomic.Pointer[vipLists]
 
 	// Fence.mu guards the fields below.
-	filter    *netfilter.Filter
-	filtersIP bool         // see Fence.EnableIPFilter
-	applied   *vipLists    // the lists last written to the tables
-	attached  map[int]bool // indexes of the interfaces that have the fence
-	dirty     bool         // the tables must be written again
-	err       error        // error of the last write, or nil
+	filter   *netfilter.Filter
+	applied  *vipLists    // the lists last written to the tables
+	attached map[int]bool // indexes of the interfaces that have the fence
+	dirty    bool         // the tables must be written again
+	err      error        // error of the last write, or nil
 }
 
 // A vipLists is an immutable copy of the fence's blocklist.
@@ -38,8 +37,8 @@ type vipLists struct {
 
 // UpdateARPFilter writes the blocklisted VIPs to the fence's nftables tables. The kernel then drops
 // their ARP packets on every interface that lacks the fence, and the fence recognizes this host's
-// ARP packets whatever their MAC address, even after this process has died. After EnableIPFilter,
-// the same holds for IP packets and Neighbor Discovery.
+// ARP packets whatever their MAC address, even after this process has died. The same holds for IP
+// packets and Neighbor Discovery.
 //
 // AttachAll and Monitor update the tables after attaching the fence to an interface. Call
 // UpdateARPFilter soon after SetBlocklist, from a goroutine that is allowed to block on the kernel.
@@ -54,25 +53,10 @@ func (f *Fence) UpdateARPFilter() error {
 	return f.ns.Do(f.tables.apply)
 }
 
-// EnableIPFilter extends the effect of later UpdateARPFilter calls to IP packets. Open keeps the
-// setting of a previous run that has left its tables.
-//
-// Call it only if no release up to 9e9ceb67 can adopt the fence. Such a release would not update
-// the additional table, which would then block its VIPs on every new interface.
-func (f *Fence) EnableIPFilter() {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if !f.tables.filtersIP {
-		f.tables.filtersIP = true
-		f.tables.dirty = true
-	}
-}
-
 // reset starts over with the given VIPs, and with no interface recorded as having the fence.
 func (t *nfTables) reset(tag string, vips vipLists) {
 	t.vips.Store(&vips)
 	t.filter = netfilter.New(tag)
-	t.filtersIP = t.filter.HasIPTable()
 	t.attached = map[int]bool{}
 	t.dirty = true
 }
@@ -121,12 +105,12 @@ func (t *nfTables) apply() error {
 	}
 	t.dirty = false
 	t.applied = t.vips.Load()
-	cfg := netfilter.Config{ARP: t.applied.blocklist, Covered: slices.Collect(maps.Keys(t.attached))}
-	if t.filtersIP {
-		isRealServer := func(a netip.Addr) bool { return t.applied.realServer[a] }
-		cfg.IP = slices.DeleteFunc(slices.Clone(t.applied.blocklist), isRealServer)
-	}
-	t.err = t.filter.Set(cfg)
+	isRealServer := func(a netip.Addr) bool { return t.applied.realServer[a] }
+	t.err = t.filter.Set(netfilter.Config{
+		ARP:     t.applied.blocklist,
+		IP:      slices.DeleteFunc(slices.Clone(t.applied.blocklist), isRealServer),
+		Covered: slices.Collect(maps.Keys(t.attached)),
+	})
 	return t.err
 }
 

@@ -1,7 +1,6 @@
 package fence
 
 import (
-	"errors"
 	"net/netip"
 	"strings"
 	"testing"
@@ -151,36 +150,6 @@ func TestARPFilterIsRestored(t *testing.T) {
 	}
 	if left := holder.Ruleset(t); strings.Contains(left, "table arp") {
 		t.Errorf("nftables ruleset with an IPv6-only blocklist:\n%s\nwant no table for ARP", left)
-	}
-}
-
-// TestIPFilterIsOptIn checks that the fence writes no table that an earlier release would leave
-// behind until EnableIPFilter is called, and that the next run keeps that table.
-func TestIPFilterIsOptIn(t *testing.T) {
-	holder, _ := newHostPair(t)
-	hasIPTable := func(enable bool) bool {
-		holder.Run(t, func() error {
-			f, err := Open(Options{Tag: "abc123"})
-			if err != nil {
-				return err
-			}
-			if enable {
-				f.EnableIPFilter()
-			}
-			listErr := f.SetBlocklist([]netip.Addr{vip4})
-			_, attachErr := f.AttachAll()
-			return errors.Join(listErr, attachErr, f.UpdateARPFilter(), f.Close())
-		})
-		return strings.Contains(holder.Ruleset(t), "table inet")
-	}
-	if hasIPTable(false) {
-		t.Error("the table for IP packets exists without EnableIPFilter, want none")
-	}
-	if !hasIPTable(true) {
-		t.Error("no table for IP packets after EnableIPFilter, want one")
-	}
-	if !hasIPTable(false) {
-		t.Error("the next run removed the table for IP packets, want it kept")
 	}
 }
 

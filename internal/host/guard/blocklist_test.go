@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -137,5 +138,15 @@ func TestDataDirFromInvalidConfig(t *testing.T) {
 		if got := NewStore(file, nil); !slices.Equal(got, wantStore) {
 			t.Errorf("NewStore for the invalid configuration %q = %q, want %q", text, got, wantStore)
 		}
+	}
+}
+
+// After a rollback, `quorate guard` filters IP packets only if the stored blocklist has filter_ip.
+func TestStoredBlocklistHasFilterIP(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "guarded")
+	b := NewBlocklist(&config.Config{Cluster: "c"}, fsm.Document{}, addrs("192.0.2.200"), nil)
+	must.Do(t, Store{path}.Write(b))
+	if text := string(must.Get(os.ReadFile(path))(t)); !strings.Contains(text, `"filter_ip":true`) {
+		t.Errorf("the stored blocklist is %s, want filter_ip to be true", text)
 	}
 }

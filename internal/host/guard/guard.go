@@ -51,9 +51,6 @@ func (b Blocklist) Enforce(f *fence.Fence, k *kernel.Kernel) error {
 	if err := b.allowRealServer(f, k); err != nil {
 		return err
 	}
-	if b.FilterIP {
-		f.EnableIPFilter()
-	}
 	// Fails if the kernel lacks support, which the daemon and quorate doctor report.
 	_ = f.UpdateARPFilter()
 	return nil

@@ -16,12 +16,6 @@ import (
 // program must have added, such as the flag dormant or the policy drop.
 var errForeign = errors.New("another program has changed the table")
 
-// Exists reports whether the table exists, whichever process has written it.
-func (t *Table) Exists() bool {
-	_, err := new(nftables.Conn).ListTableOfFamily(t.id.Name, t.id.Family)
-	return err == nil
-}
-
 // ReadKeys returns the keys that a set has in the kernel, or nil if the set does not exist.
 func (t *Table) ReadKeys(name string) (Keys, error) {
 	c := &nftables.Conn{}

@@ -76,9 +76,6 @@ func (f *Filter) Changed() bool {
 	return arpChanged || ipChanged
 }
 
-// HasIPTable reports whether the table for IP packets exists, whichever process has written it.
-func (f *Filter) HasIPTable() bool { return f.ip.Exists() }
-
 // Remove deletes the tables that exist.
 func (f *Filter) Remove() error { return errors.Join(f.arp.remove(), f.ip.remove()) }
 
