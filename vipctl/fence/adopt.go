@@ -26,9 +26,6 @@ func fingerprintMapName(tag string) string { return namePrefix + "h_" + tag }
 func computeFingerprint(settings map[string]bool, all mapSet) (fingerprint, error) {
 	var ids [numMapKinds]ebpf.MapID
 	for k, m := range all {
-		if m == nil {
-			continue // tests load an older release's program, which has fewer maps
-		}
 		info, err := m.Info()
 		if err != nil {
 			return fingerprint{}, err

@@ -31,16 +31,14 @@ func aliasMapping(vip addrKey, isPreviousOwner bool) (from, to addrKey) {
 // probe is acknowledged and the previous owner sends parcels instead.
 func (f *Fence) putAlias(vip addrKey, isPreviousOwner bool) {
 	from, to := aliasMapping(vip, isPreviousOwner)
-	if m := f.maps[aliasesMap]; m != nil { // tests load older programs, which lack this map
-		_ = m.Update(from, aliasEntry{Translated: to}, ebpf.UpdateNoExist)
-	}
+	_ = f.maps[aliasesMap].Update(from, aliasEntry{Translated: to}, ebpf.UpdateNoExist)
 }
 
 // deleteAlias undoes putAlias. An entry that stays has no effect without the VIP's relay entry.
 func (f *Fence) deleteAlias(vip addrKey, isPreviousOwner bool) {
 	from, to := aliasMapping(vip, isPreviousOwner)
 	var entry aliasEntry
-	if m := f.maps[aliasesMap]; m != nil && m.Lookup(from, &entry) == nil && entry.Translated == to {
+	if m := f.maps[aliasesMap]; m.Lookup(from, &entry) == nil && entry.Translated == to {
 		_ = m.Delete(from)
 	}
 }

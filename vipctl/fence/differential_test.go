@@ -14,8 +14,7 @@ import (
 	"github.com/quorate/quorate/vipctl/internal/netfilter"
 )
 
-// lastRelease names the newest object file in testdata. Releases d55a7e5c, de8baebf and 652d8874
-// have the object of f0b6f2b9.
+// lastRelease names the newest object file in testdata.
 const lastRelease = "75589793"
 
 // TestSameBehaviorAsRelease runs the current programs and those of the last release on the same

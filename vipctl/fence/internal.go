@@ -19,9 +19,6 @@ import (
 
 // updateInternalLinks classifies all interfaces. On error the list stays as it is.
 func (f *Fence) updateInternalLinks() error {
-	if f.maps[internalMap] == nil {
-		return nil // tests load an older release's program, which lacks the map
-	}
 	f.internalMu.Lock()
 	defer f.internalMu.Unlock()
 	links, err := rtnetlink.Dump("interfaces", netlink.LinkList)
@@ -48,9 +45,6 @@ func (f *Fence) updateInternalLinks() error {
 // updateInternalLink classifies one interface. If that fails, it removes the interface from the
 // list.
 func (f *Fence) updateInternalLink(index int) error {
-	if f.maps[internalMap] == nil {
-		return nil // see updateInternalLinks
-	}
 	f.internalMu.Lock()
 	defer f.internalMu.Unlock()
 	key := uint32(index)

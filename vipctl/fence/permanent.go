@@ -24,9 +24,6 @@ func (f *Fence) MarkPermanent(addrs []netip.Addr) error {
 
 // unmarkPermanent undoes MarkPermanent.
 func (f *Fence) unmarkPermanent(addrs []netip.Addr) error {
-	if f.maps[permanentMap] == nil {
-		return nil // tests load an older release's program, which lacks the map
-	}
 	for _, a := range addrs {
 		if err := f.maps[permanentMap].Delete(a.As16()); err != nil && !errors.Is(err, ebpf.ErrKeyNotExist) {
 			return fmt.Errorf("unmark %s as permanent in the fence: %w", a, err)

@@ -157,9 +157,6 @@ func (f *Fence) deleteRelayEntry(vip addrKey, isPreviousOwner bool) error {
 // the owner. It deletes those in which this host is the previous owner, because they depended on
 // the process that has exited.
 func (f *Fence) restoreRelays() error {
-	if f.maps[relaysMap] == nil {
-		return nil // tests load an older release's program, which lacks this map
-	}
 	entries, err := readMap[relayEntry](f.maps[relaysMap])
 	for a, relay := range entries {
 		if relay.IsPreviousOwner == 0 {

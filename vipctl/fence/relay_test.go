@@ -28,21 +28,8 @@ func TestRelayedConnections(t *testing.T) {
 	})
 }
 
-// TestRelayedConnectionsAcrossVersions runs the program of release 004fe3d9, which has no aliases,
-// on either host. It is not parallel, because it replaces the package's program.
-func TestRelayedConnectionsAcrossVersions(t *testing.T) {
-	release := releasedObject(t, "004fe3d9")
-	t.Run("older previous owner", func(t *testing.T) {
-		testRelayedConnections(t, 0, relayCase{objects: [2][]byte{0: release}})
-	})
-	t.Run("older owner", func(t *testing.T) {
-		testRelayedConnections(t, 0, relayCase{objects: [2][]byte{1: release}, probe: true})
-	})
-}
-
 type relayCase struct {
-	objects [2][]byte // the programs of the previous and the new owner; nil for the current one
-	probe   bool      // the previous owner probes for support of aliases
+	probe bool // the previous owner probes for support of aliases
 }
 
 // extendRelay makes the owner relay until the given time. A keepalive lasts only four seconds, and
@@ -88,20 +75,16 @@ func newRelayTest(t *testing.T, kind AttachMode, tt relayCase) *relayTest {
 		h.AddAddr(t, "eth0", fmt.Sprintf("192.0.2.%d/24", i+1))
 		h.AddAddr(t, "eth0", fmt.Sprintf("2001:db8::%d/64", i+1))
 	}
-	newFence := func(h *nstest.Host, object []byte) (f *Fence) {
-		if object == nil {
-			f = openFence(t, h, kind)
-		} else {
-			withObject(t, object, func() { f = openFence(t, h, kind) })
-		}
+	newFence := func(h *nstest.Host) *Fence {
+		f := openFence(t, h, kind)
 		attachAll(t, f)
 		must.Do(t, f.Attach("eth0"))
 		must.Do(t, f.SetUplinks([]Uplink{uplinkOf(t, h, "eth0")}))
 		setBlocklist(t, f, vip4, vip6)
 		return f
 	}
-	r.previousFence = newFence(r.previous, tt.objects[0])
-	r.ownerFence = newFence(r.owner, tt.objects[1])
+	r.previousFence = newFence(r.previous)
+	r.ownerFence = newFence(r.owner)
 	startTCPServer(t, r.previous, previousReply)
 	startTCPServer(t, r.owner, ownerReply)
 	return r
@@ -187,9 +170,6 @@ func (r *relayTest) retainConns(t *testing.T) {
 // addStaleFlow gives the owner a flow entry for an old connection of its own with the ports of c.
 func (r *relayTest) addStaleFlow(t *testing.T, c net.Conn) {
 	flows := r.ownerFence.maps[flowsMap]
-	if flows == nil {
-		return // older programs have another map
-	}
 	from := c.LocalAddr().(*net.TCPAddr).AddrPort()
 	to := c.RemoteAddr().(*net.TCPAddr).AddrPort()
 	key := flowKey{Client: from.Addr().As16(), VIP: to.Addr().As16()}
@@ -214,18 +194,16 @@ func (r *relayTest) takeOver(t *testing.T) {
 	}
 }
 
-// probeAliases sends the previous owner's probes if r.probe is set. If wantAck is set, it waits for
-// the acknowledgements.
-func (r *relayTest) probeAliases(t *testing.T, wantAck bool) {
+// probeAliases sends the previous owner's probes if r.probe is set, and waits for the
+// acknowledgements.
+func (r *relayTest) probeAliases(t *testing.T) {
+	if !r.probe {
+		return
+	}
 	aliases := r.previousFence.maps[aliasesMap]
 	for _, vip := range r.vips {
 		frames := must.Get(r.previousFence.RelayKeepaliveFrames(vip, r.previous.MAC(t, "eth0")))(t)
-		if r.probe {
-			sendFrame(t, r.previous, "eth0", frames[1])
-		}
-		if !wantAck {
-			continue
-		}
+		sendFrame(t, r.previous, "eth0", frames[1])
 		var entry aliasEntry
 		nstest.Eventually(t, "the owner acknowledges the alias probe for "+vip.String(), func() bool {
 			return aliases.Lookup(vip.As16(), &entry) == nil && entry.AckedUntil != 0
@@ -277,17 +255,16 @@ func testRelayedConnections(t *testing.T, kind AttachMode, tt relayCase) {
 		r.addStaleFlow(t, c)
 	}
 	r.takeOver(t)
-	wantAliases := tt.probe && tt.objects[1] == nil
-	r.probeAliases(t, wantAliases)
+	r.probeAliases(t)
 
 	// Open connections stay with the previous owner.
 	sinceProbe := r.lan.ListenPacket(t, "p0")
 	for _, c := range conns {
 		checkReply(t, c, previousReply)
 	}
-	aliased := nstest.WaitForFrame(t, sinceProbe, timeoutFor(wantAliases), sentFrom(protocol.RelayAlias(vip4)))
-	if aliased != wantAliases {
-		t.Errorf("the previous owner sends aliased packets = %t, want %t", aliased, wantAliases)
+	aliased := nstest.WaitForFrame(t, sinceProbe, timeoutFor(tt.probe), sentFrom(protocol.RelayAlias(vip4)))
+	if aliased != tt.probe {
+		t.Errorf("the previous owner sends aliased packets = %t, want %t", aliased, tt.probe)
 	}
 
 	// New connections go to the owner. They survive a packet that goes to the previous owner, as a

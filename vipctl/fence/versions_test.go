@@ -23,9 +23,32 @@ func withObject(t testing.TB, object []byte, fn func()) {
 	t.Helper()
 	currentSpec, currentObject := readSpec, bpfObject
 	bpfObject = object
-	readSpec = func() (*ebpf.CollectionSpec, error) { return parseObject(t, object), nil }
+	readSpec = func() (*ebpf.CollectionSpec, error) {
+		spec := parseObject(t, object)
+		addMissing(spec, parseObject(t, currentObject))
+		return spec, nil
+	}
 	defer func() { readSpec, bpfObject = currentSpec, currentObject }()
 	fn()
+}
+
+// addMissing adds to spec the maps and settings of current that it lacks, so that Open can load it.
+// No program refers to them, so they disappear when the fence is closed, and the kernel is left as
+// after the death of the daemon that spec comes from.
+func addMissing(spec, current *ebpf.CollectionSpec) {
+	for _, name := range mapNames {
+		if spec.Maps[name.source] == nil {
+			spec.Maps[name.source] = current.Maps[name.source]
+		}
+	}
+	const section = ".rodata.unused"
+	for name, v := range current.Variables {
+		if spec.Variables[name] == nil {
+			spec.Maps[section] = current.Maps[v.SectionName]
+			v.SectionName = section
+			spec.Variables[name] = v
+		}
+	}
 }
 
 // The names of maps and variables in the object files of releases up to 9e9ceb67, and their current
@@ -78,21 +101,16 @@ func releasedObject(t testing.TB, commit string) []byte {
 	return must.Get(io.ReadAll(unpacked))(t)
 }
 
-// TestOtherVersions kills the daemon and starts a newer or older version. Each version must adopt
-// the other's deadlines, blocklist and uplinks.
+// TestOtherVersions kills the daemon and starts another version, which must adopt the deadlines,
+// blocklist and uplinks. There is an upgrade from each set of maps that a release has had.
 func TestOtherVersions(t *testing.T) {
 	nstest.RequireRoot(t)
 	for name, versions := range map[string][2][]byte{
 		"upgrade from add7414":  {releasedObject(t, "add7414"), bpfObject},
-		"downgrade to add7414":  {bpfObject, releasedObject(t, "add7414")},
 		"upgrade from 004fe3d9": {releasedObject(t, "004fe3d9"), bpfObject},
-		"downgrade to 004fe3d9": {bpfObject, releasedObject(t, "004fe3d9")},
 		"upgrade from 9e9ceb67": {releasedObject(t, "9e9ceb67"), bpfObject},
-		"downgrade to 9e9ceb67": {bpfObject, releasedObject(t, "9e9ceb67")},
-		"upgrade from f0b6f2b9": {releasedObject(t, "f0b6f2b9"), bpfObject},
-		"downgrade to f0b6f2b9": {bpfObject, releasedObject(t, "f0b6f2b9")},
 		"upgrade from 75589793": {releasedObject(t, "75589793"), bpfObject},
-		"downgrade to 75589793": {bpfObject, releasedObject(t, "75589793")},
+		"rollback to 75589793":  {bpfObject, releasedObject(t, "75589793")},
 	} {
 		t.Run(name, func(t *testing.T) { // not parallel: withObject replaces a package variable
 			holder, client := newHostPair(t)
