@@ -60,11 +60,8 @@ func (d Document) Problems() []Problem {
 	return problems
 }
 
-// CodedProblems is like Problems, and also returns the code of each problem.
-func (d Document) CodedProblems() []CodedProblem { return slices.Collect(d.AllProblems()) }
-
-// AllProblems is like CodedProblems, but yields the problems one at a time, so that a caller need not
-// store more than it reports.
+// AllProblems is like Problems, and also returns the code of each problem. It yields them one at a
+// time, so that a caller need not store more than it reports.
 func (d Document) AllProblems() iter.Seq[CodedProblem] {
 	return func(yield func(CodedProblem) bool) { d.validate(section{sink: &problemSink{yield: yield}}) }
 }

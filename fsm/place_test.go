@@ -524,7 +524,10 @@ func TestScoreAndExclusionReason(t *testing.T) {
 
 func isEligible(s *State, v PlacementView, group string, id InstanceID) bool {
 	g, ok := s.Document.Group(group)
-	return ok && Eligible(s, v, &g, id)
+	node, known := s.Nodes[id]
+	nodeView := v.Nodes[id]
+	return ok && known && v.exclusionReason(s, &node, &nodeView, &g) == 0 &&
+		!isExcludedByRole(s, id, &nodeView, &g)
 }
 
 // TestViewEqual checks that Equal detects a difference in every field of a NodeView.
@@ -550,8 +553,8 @@ func TestViewEqual(t *testing.T) {
 	}
 }
 
-// TestFit checks that priority 0 affects Eligible but not Healthy, and that a failing health check
-// affects both, even at priority 0.
+// TestFit checks that priority 0 affects eligibility but not Healthy, and that a failing health
+// check affects both, even at priority 0.
 func TestFit(t *testing.T) {
 	sc := newScene(t, 3, doc(preferring("web", "10.0.0.1/24", map[string]uint8{"n1": 0, "n2": 0}, Preempt{})))
 	sc.failing("web", "n2")
@@ -560,8 +563,8 @@ func TestFit(t *testing.T) {
 			t.Errorf("Healthy(%s) = %v, want %v", name, got, want)
 		}
 		wantEligible := want && name != "n1" // n1 has priority 0
-		if got := Eligible(sc.s, sc.v, &sc.s.Document.Groups[0], sc.id(name)); got != wantEligible {
-			t.Errorf("Eligible(%s) = %v, want %v", name, got, wantEligible)
+		if got := isEligible(sc.s, sc.v, "web", sc.id(name)); got != wantEligible {
+			t.Errorf("isEligible(%s) = %v, want %v", name, got, wantEligible)
 		}
 	}
 }

@@ -38,17 +38,6 @@ func (s *State) PreviousOwners(group string) (owners []PreviousOwner) {
 	return owners
 }
 
-// LastPlannedMoveSource returns the node among PreviousOwners that gave the group away in a planned
-// move, and the epoch of that move. The results are zero if there is no such node.
-func (s *State) LastPlannedMoveSource(group string) (node InstanceID, epoch uint64) {
-	for _, o := range s.PreviousOwners(group) {
-		if !o.Lost {
-			return o.Node, o.Epoch
-		}
-	}
-	return InstanceID{}, 0
-}
-
 // IsPlanned reports whether r is the reason of a planned move, in which the owner has not failed.
 func (r Reason) IsPlanned() bool { return slices.Contains(plannedMoveReasons, r) }
 

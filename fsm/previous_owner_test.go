@@ -33,8 +33,15 @@ func TestPlannedPredecessor(t *testing.T) {
 		s = mustApply(t, s, Command{
 			Assign: &Assign{Group: "web", Owner: step.to, Seen: s.Assignments["web"].Epoch, Reason: step.reason},
 		})
-		if who, _ := s.LastPlannedMoveSource("web"); who != step.want {
-			t.Errorf("LastPlannedMoveSource() after a move to %v with reason %v = %v, want %v",
+		var who InstanceID
+		for _, o := range s.PreviousOwners("web") {
+			if !o.Lost {
+				who = o.Node
+				break
+			}
+		}
+		if who != step.want {
+			t.Errorf("the source of the planned move in PreviousOwners() after a move to %v with reason %v = %v, want %v",
 				step.to, step.reason, who, step.want)
 		}
 	}

@@ -24,12 +24,9 @@ const (
 // Duration converts the interval to a time.Duration without loss of precision.
 func (c Centis) Duration() time.Duration { return time.Duration(c) * Centi }
 
-// CentisOf converts d to a version 3 interval. It never rounds, because the two ends would then use
-// different intervals. If d cannot be encoded, the error gives the valid range or the two nearest
-// valid intervals.
-func CentisOf(d time.Duration) (Centis, error) { return IntervalOf(V3, d) }
-
-// IntervalOf is like CentisOf, but for the given version.
+// IntervalOf converts d to an interval of version v. It never rounds, because the two ends would
+// then use different intervals. If d cannot be encoded, the error gives the valid range or the two
+// nearest valid intervals.
 func IntervalOf(v Version, d time.Duration) (Centis, error) {
 	step := Centi
 	longest := MaxCentis

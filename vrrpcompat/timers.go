@@ -46,21 +46,3 @@ func (v Version) EarliestTakeover(p Priority, active Centis) time.Duration {
 func (v Version) BackupTakesOverWithin(p Priority, active Centis, worst time.Duration) bool {
 	return v.EarliestTakeover(p, active) <= worst
 }
-
-// ShortestInterval returns the minimum advertisement interval at which no external backup takes
-// over during a failover within the cluster. worst is the maximum duration of that failover.
-// ShortestInterval returns false if even the version's maximum interval is too short.
-func (v Version) ShortestInterval(p Priority, worst time.Duration) (Centis, bool) {
-	step := Centis(1)
-	longest := MaxCentis
-	if v == V2 {
-		step = centisPerSecond
-		longest = MaxCentisV2
-	}
-	for c := step; c <= longest; c += step {
-		if !v.BackupTakesOverWithin(p, c, worst) {
-			return c, true
-		}
-	}
-	return 0, false
-}

@@ -51,13 +51,13 @@ func TestSkewTimeIsExact(t *testing.T) {
 	}
 }
 
-func TestCentisOf(t *testing.T) {
+func TestVersion3Interval(t *testing.T) {
 	for d, want := range map[time.Duration]Centis{
 		10 * time.Millisecond: 1, 500 * time.Millisecond: 50, time.Second: 100, 40950 * time.Millisecond: 4095,
 	} {
-		got, err := CentisOf(d)
+		got, err := IntervalOf(V3, d)
 		if err != nil || got != want || got.Duration() != d {
-			t.Errorf("CentisOf(%s) = %d, %v; want %d", d, got, err, want)
+			t.Errorf("IntervalOf(V3, %s) = %d, %v; want %d", d, got, err, want)
 		}
 	}
 	for d, want := range map[time.Duration]string{
@@ -69,8 +69,8 @@ func TestCentisOf(t *testing.T) {
 		15 * time.Millisecond:      "use 10ms or 20ms",
 		time.Second + 1:            "use 1s or 1.01s",
 	} {
-		if got, err := CentisOf(d); err == nil || got != 0 || !strings.Contains(err.Error(), want) {
-			t.Errorf("CentisOf(%s) = %d, %v; want an error with %q", d, got, err, want)
+		if got, err := IntervalOf(V3, d); err == nil || got != 0 || !strings.Contains(err.Error(), want) {
+			t.Errorf("IntervalOf(V3, %s) = %d, %v; want an error with %q", d, got, err, want)
 		}
 	}
 }
@@ -125,30 +125,6 @@ func TestTimersOfBothVersions(t *testing.T) {
 			c.v.BackupTakesOverWithin(c.p, c.active, c.takeover-1) {
 			t.Errorf("V%v.BackupTakesOverWithin(%d, %d, worst) does not change at worst = %v, want true from exactly then",
 				c.v, c.p, c.active, c.takeover)
-		}
-	}
-}
-
-func TestShortestInterval(t *testing.T) {
-	for _, c := range []struct {
-		v     Version
-		worst time.Duration
-		want  Centis
-		ok    bool
-	}{
-		{V3, 0, 1, true},
-		{V3, 861 * time.Millisecond, 43, true}, // 2.0078125 intervals: 0.43 s is the first above 0.4288 s
-		{V2, 861 * time.Millisecond, 100, true},
-		{V2, 2007812500, 200, true}, // exactly the earliest takeover with 1 s, which is too short
-		{V2, 2007812499, 100, true},
-		{V3, 82200 * time.Millisecond, MaxCentis, true}, // 2.0078125 of 40.94 s are 82.1998 s
-		{V3, 90 * time.Second, 0, false},
-		{V2, 90 * time.Second, 4500, true},
-		{V2, 20 * time.Minute, 0, false},
-	} {
-		got, ok := c.v.ShortestInterval(254, c.worst)
-		if got != c.want || ok != c.ok {
-			t.Errorf("V%v.ShortestInterval(254, %s) = %d, %v; want %d, %v", c.v, c.worst, got, ok, c.want, c.ok)
 		}
 	}
 }

@@ -12,7 +12,6 @@ var detectorQuestions = map[string]string{
 	"Isolated":            "IsIsolated",
 	"ReachableByMajority": "ReachesMajority",
 	"ReceivedWithin":      "HadDatagramWithin",
-	"SelfReachable":       "ReachesMajority",
 	"Unreachable":         "ReceivesFrom",
 }
 

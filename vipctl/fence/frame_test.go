@@ -57,7 +57,7 @@ func openFenceForTraffic(b *testing.B, object []byte, traffic string, addr netip
 	}
 	must.Do(b, f.SetBlocklist(blocklist))
 	if traffic == "relayed" {
-		must.Do(b, errors.Join(f.Attach("lo"), f.RelayConns("lo", []netip.Addr{addr})))
+		must.Do(b, errors.Join(f.Attach("lo"), f.RelayConns("lo", []netip.Addr{addr}, nil, KeepaliveTimeout)))
 	}
 	if traffic != "other" {
 		setDeadline(b, f, addr, now(b).Add(time.Hour))

@@ -52,21 +52,12 @@ var haveRedirectNeigh = sync.OnceValue(func() bool {
 // sends keepalives, and happens only before the lease deadline of addrs. RelayConns takes effect
 // with the next SetUntil and lasts until Delete. Attach must have been called for link. RelayConns
 // must be called from the same goroutine as SetUntil; see Fence.
-func (f *Fence) RelayConns(link string, addrs []netip.Addr) error {
-	return f.RelayConnsWithTimeout(link, addrs, KeepaliveTimeout)
-}
-
-// RelayConnsWithTimeout is like RelayConns, but sets how long this host waits for the previous
-// owner's first keepalive. Until then it does not reset connections that it does not know.
-// RelayConns waits for KeepaliveTimeout.
-func (f *Fence) RelayConnsWithTimeout(link string, addrs []netip.Addr, wait time.Duration) error {
-	return f.RelayConnsTo(link, addrs, nil, wait)
-}
-
-// RelayConnsTo is like RelayConnsWithTimeout, but names the MAC address of the previous owner.
-// Another host's keepalives then count only if that owner sends none. If previous is nil, the first
-// host to send a keepalive counts as the previous owner.
-func (f *Fence) RelayConnsTo(link string, addrs []netip.Addr, previous net.HardwareAddr, wait time.Duration) error {
+//
+// previous is the MAC address of the previous owner. Another host's keepalives count only if that
+// owner sends none. If previous is nil, the first host to send a keepalive counts as the previous
+// owner. This host waits up to wait for the first keepalive, and until then does not reset
+// connections that it does not know.
+func (f *Fence) RelayConns(link string, addrs []netip.Addr, previous net.HardwareAddr, wait time.Duration) error {
 	relay := relayEntry{Until: uint64(Now()) + uint64(max(wait, 0))}
 	copy(relay.PeerMAC[:], previous)
 	if err := f.putRelayEntries(link, addrs, relay); err != nil {

@@ -181,7 +181,7 @@ func (r *relayTest) addStaleFlow(t *testing.T, c net.Conn) {
 
 // takeOver makes the owner hold the VIPs, and relay the previous owner's connections.
 func (r *relayTest) takeOver(t *testing.T) {
-	must.Do(t, r.ownerFence.RelayConns("eth0", r.vips))
+	must.Do(t, r.ownerFence.RelayConns("eth0", r.vips, nil, KeepaliveTimeout))
 	extendRelay(t, r.ownerFence, r.until)
 	must.Do(t, r.ownerFence.SetUntil(r.vips, r.until))
 	addVIPs(t, r.owner)

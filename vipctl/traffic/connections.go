@@ -19,19 +19,6 @@ type Conn struct{ Own, Peer netip.AddrPort }
 // reversed returns the connection as its other end sees it.
 func (c Conn) reversed() Conn { return Conn{Own: c.Peer, Peer: c.Own} }
 
-// Connections calls fn for every TCP connection between one of addrs and another host, including
-// NAT connections. It has the side effects of SweepSockets. isUplink reports whether an interface
-// index leads to other hosts.
-func Connections(
-	k *kernel.Kernel, addrs []netip.Addr, isUplink func(device int) bool, fn func(own, peer netip.Addr),
-) error {
-	report := func(c Conn) { fn(c.Own.Addr(), c.Peer.Addr()) }
-	if err := SweepSockets(k, addrs, isUplink, func(c Conn) bool { report(c); return true }); err != nil {
-		return err
-	}
-	return NATConnections(k, addrs, isUplink, report)
-}
-
 // sweepTimeout is the time limit for work that visits every connection, and that no move waits for.
 const sweepTimeout = 10 * time.Second
 

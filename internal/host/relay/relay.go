@@ -102,7 +102,7 @@ func (r *Relay) RelayToPrevious(vips []vipctl.Address, previous fsm.InstanceID, 
 		if !previous.IsZero() {
 			mac = r.NodeMAC(link, previous)
 		}
-		return r.fence.RelayConnsTo(link, addrs, mac, cmp.Or(wait, fence.KeepaliveTimeout))
+		return r.fence.RelayConns(link, addrs, mac, cmp.Or(wait, fence.KeepaliveTimeout))
 	})
 }
 

@@ -317,9 +317,6 @@ func (p *Peer) IsUsable(path Path) bool {
 	return (path == First || p.inbound.confirmed) && !p.down[path] && p.failedProbes[path] < probesUntilNoTCP
 }
 
-// Preferred returns the path on which a new connection is tried first.
-func (p *Peer) Preferred() Path { return p.preferred }
-
 // ShouldDial reports whether a path is to be tried for a connection that has been pending for the
 // given time. otherFailed says that the attempt on the other path has ended with an error.
 func (p *Peer) ShouldDial(now election.Instant, path Path, pending time.Duration, otherFailed bool) bool {

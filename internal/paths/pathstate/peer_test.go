@@ -86,7 +86,7 @@ func TestComparison(t *testing.T) {
 				if got := p.State(start.Add(10*time.Second), path); got != tc.want {
 					t.Errorf("State() = %s, want %s", got, tc.want)
 				}
-				if tc.failures > 0 && p.Preferred() == path {
+				if tc.failures > 0 && p.preferred == path {
 					t.Errorf("Preferred() = %s, want the other path", path)
 				}
 			})
@@ -125,7 +125,7 @@ func TestNewestReportCounts(t *testing.T) {
 		t.Errorf("OnReport(only the first path has failed now) = %+v, want a reset of that path", a)
 	}
 	p.OnReport(start, Second, older)
-	if got := p.Preferred(); got != Second {
+	if got := p.preferred; got != Second {
 		t.Errorf("Preferred() after a late copy of the older report = %s, want %s", got, Second)
 	}
 }
@@ -178,7 +178,7 @@ func TestLastPathIsNotReset(t *testing.T) {
 	if a := p.OnCarrierLost(start, Second); a.Reset != [2]bool{} {
 		t.Errorf("OnCarrierLost(the last path) = %+v, want no reset", a)
 	}
-	if a := p.OnRenewal(start, First, peerStamp(2)); !a.Reset[Second] || p.Preferred() != First {
+	if a := p.OnRenewal(start, First, peerStamp(2)); !a.Reset[Second] || p.preferred != First {
 		t.Errorf("when the first path recovers, OnRenewal() = %+v, want the connections to move to it", a)
 	}
 }
