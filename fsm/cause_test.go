@@ -32,9 +32,9 @@ func TestCauseInHistory(t *testing.T) {
 		if got := s.ExplainCause(e); got != want {
 			t.Errorf("ExplainCause() = %q, want %q", got, want)
 		}
-		if explained, err := Explain(s, PlacementView{Nodes: map[InstanceID]NodeView{}}, "web"); err != nil ||
+		if explained, err := ExplainMoves(s, PlacementView{}, "web", nil); err != nil ||
 			explained.Cause != want {
-			t.Errorf("Explain() returns the cause %q, %v; want %q", explained.Cause, err, want)
+			t.Errorf("ExplainMoves() returns the cause %q, %v; want %q", explained.Cause, err, want)
 		}
 	}
 }

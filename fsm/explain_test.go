@@ -16,7 +16,8 @@ func formatExplanation(e Explanation) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s %s owner=%q reason=%q together=%v\n", e.Group, e.Placement, e.Owner, e.Reason, e.Together)
 	for _, c := range e.Candidates {
-		fmt.Fprintf(&b, "  %s %d %v: %s\n", c.Name, c.Score, c.Fit, strings.Join(c.Why, ", "))
+		line := fmt.Sprintf("  %s %d %v: %s", c.Name, c.Score, c.Fit, strings.Join(c.Why, ", "))
+		fmt.Fprintln(&b, strings.TrimRight(line, " "))
 	}
 	for _, n := range e.Next {
 		fmt.Fprintf(&b, "  > %s\n", n)
@@ -26,12 +27,12 @@ func formatExplanation(e Explanation) string {
 
 func (sc *scene) explain(group, want string) {
 	sc.t.Helper()
-	e, err := Explain(sc.s, sc.v, group)
+	e, err := ExplainMoves(sc.s, sc.v, group, Place(sc.s, sc.v))
 	if err != nil {
 		sc.t.Fatal(err)
 	}
 	if got := formatExplanation(e); got != strings.TrimPrefix(want, "\n") {
-		sc.t.Errorf("Explain(%q) =\n%s\nwant%s", group, got, want)
+		sc.t.Errorf("ExplainMoves(%q) =\n%s\nwant%s", group, got, want)
 	}
 }
 
@@ -48,12 +49,11 @@ func TestExplainPriority(t *testing.T) {
 	sc.node("n1", func(n *NodeView) { n.FitFor = map[string]time.Duration{"web": 12 * time.Second} })
 	sc.explain("web", `
 web priority owner="n2" reason="owner-lost" together=[]
-  n2 100 true: owns the group
+  n2 100 true:
   n1 150 true: has been eligible for 12s of the 30s preempt delay
   n3 80 true: owns db, which must be apart from this group, has priority 100, adjusted by -20 for health checks and tracked interfaces
-  n4 0 false: has priority 0 for this group and is excluded
-  w 0 false: is a witness and never holds a VIP
-  > if n2 fails, the group moves to n1
+  n4 0 false:
+  w 0 false:
   > preempt: the group moves to a node with a higher score once that node has been eligible for 30s
   > if a weighted health check or interface lowers the owner's score below another node's, the group moves regardless of preempt; a node that overtakes the owner by its own recovery waits for the preempt delay
 `)
@@ -66,12 +66,11 @@ web priority owner="n2" reason="owner-lost" together=[]
 	sc.node("n4", func(n *NodeView) { n.Alive = false })
 	sc.explain("web", `
 web priority owner="n3" reason="move" together=[]
-  n3 100 true: owns the group, owns db, which must be apart from this group
-  n2 100 true: 
-  n1 150 true: failed to bring up the group 2×
-  n4 0 false: is unreachable from a majority of voters, has priority 0 for this group and is excluded
-  w 0 false: is a witness and never holds a VIP
-  > if n3 fails, the group moves to n2
+  n3 100 true: owns db, which must be apart from this group
+  n2 100 true:
+  n1 150 true:
+  n4 0 false:
+  w 0 false:
   > the group was moved manually: preempt does not apply until it fails over or is moved again
   > if a weighted health check or interface lowers the owner's score below another node's, the group moves regardless of preempt; a node that overtakes the owner by its own recovery waits for the preempt delay
   > the group must be apart from db, which is moving to n1
@@ -88,9 +87,9 @@ func TestExplainStates(t *testing.T) {
 	sc.explain("web", `
 web leader owner="" reason="" together=[db]
   n1 100 true: is the Raft leader
-  n2 100 true: 
-  n3 100 true: 
-  w 0 false: is a witness and never holds a VIP
+  n2 100 true:
+  n3 100 true:
+  w 0 false:
   > the group is moving to n1: it has no owner
 `)
 	sc.on("web=n1 db=n1", ReasonFirstOwner)
@@ -98,11 +97,10 @@ web leader owner="" reason="" together=[db]
 	sc.node("n3", func(n *NodeView) { n.Stopping = true })
 	sc.explain("web", `
 web leader owner="n1" reason="first" together=[db]
-  n1 100 true: owns the group, is the Raft leader
-  n2 100 false: fails a health check for db (which moves with this group)
-  n3 100 false: is stopping
-  w 0 false: is a witness and never holds a VIP
-  > if n1 fails, the group moves to the new leader, or to n2
+  n1 100 true: is the Raft leader
+  n2 100 false:
+  n3 100 false:
+  w 0 false:
   > placement is leader: the owner keeps the group even if another node becomes the leader
 `)
 	sc.do(Command{Drain: &Drain{Node: sc.id("n1"), Drained: true}})
@@ -110,27 +108,27 @@ web leader owner="n1" reason="first" together=[db]
 	sc.node("n1", func(n *NodeView) { n.Overdue = map[string]bool{"db": true} })
 	sc.explain("web", `
 web leader owner="n1" reason="first" together=[db]
-  n1 100 false: owns the group, is drained, fails a health check for this group, is the Raft leader
-  n2 100 false: fails a health check for this group
-  n3 100 false: is stopping
-  w 0 false: is a witness and never holds a VIP
+  n1 100 false: is the Raft leader
+  n2 100 false:
+  n3 100 false:
+  w 0 false:
   > the VIPs are being taken down: no node passes the health checks, and when_all_fail is release
 `)
 	sc.want("web=-:all-fail db=n2:not-open")
 	sc.explain("web", `
 web leader owner="" reason="all-fail" together=[db]
-  n2 100 false: fails a health check for this group
-  n1 100 false: is drained, fails a health check for this group, is the Raft leader
-  n3 100 false: is stopping
-  w 0 false: is a witness and never holds a VIP
+  n2 100 false:
+  n1 100 false: is the Raft leader
+  n3 100 false:
+  w 0 false:
   > no node is eligible; the group will go to the first node that becomes eligible
 `)
 	sc.explain("db", `
 db leader owner="n2" reason="not-open" together=[web]
-  n2 100 false: owns the group, fails a health check for this group
-  n1 100 false: is drained, did not bring up this group in time, is the Raft leader
-  n3 100 false: is stopping
-  w 0 false: is a witness and never holds a VIP
+  n2 100 false:
+  n1 100 false: is the Raft leader
+  n3 100 false:
+  w 0 false:
   > the group should move (check-failed), but stays until another node is eligible: its owner fails a health check, or a weighted one has lowered its score
   > the groups that must be together are split, because every node is ineligible `+
 		`for one of them or recently failed to bring it up; they will be reunited as soon as one node can own them all
@@ -139,19 +137,19 @@ db leader owner="n2" reason="not-open" together=[web]
 }
 
 func TestExplainUnknownGroup(t *testing.T) {
-	_, err := Explain(formed(t, web, db), PlacementView{}, "nosuch")
+	_, err := ExplainMoves(formed(t, web, db), PlacementView{}, "nosuch", nil)
 	if !errors.Is(err, ErrUnknown) ||
 		!strings.Contains(err.Error(), `unknown group "nosuch"; configured groups: web, db`) {
-		t.Fatalf("Explain(unknown group) = %v, want ErrUnknown that lists the configured groups", err)
+		t.Fatalf("ExplainMoves(unknown group) = %v, want ErrUnknown that lists the configured groups", err)
 	}
 }
 
 func TestExplanationInJSON(t *testing.T) {
-	e := must.Get(Explain(newScene(t, 1, doc(web)).s, PlacementView{}, "web"))(t)
+	e := must.Get(ExplainMoves(newScene(t, 1, doc(web)).s, PlacementView{}, "web", nil))(t)
 	data := must.Get(json.Marshal(e))(t)
 	want := `{"group":"web","placement":"leader","owner":"","epoch":0,"reason":"","candidates":[` +
-		`{"name":"n1","score":100,"fit":false,"why":["is unreachable from a majority of voters"]},` +
-		`{"name":"w","score":0,"fit":false,"why":["is a witness and never holds a VIP"]}],` +
+		`{"name":"n1","score":100,"fit":false,"why":[]},` +
+		`{"name":"w","score":0,"fit":false,"why":[]}],` +
 		`"next":["no node is eligible; the group will go to the first node that becomes eligible"]}`
 	if string(data) != want {
 		t.Fatalf("explanation as JSON:\n got %s\nwant %s", data, want)

@@ -1,9 +1,6 @@
 package fsm
 
-import (
-	"slices"
-	"testing"
-)
+import "testing"
 
 // backOff makes the nodes report that they are only backing off for the group "web".
 func (sc *scene) backOff(names ...string) {
@@ -137,12 +134,12 @@ func TestAttemptDoesNotInterruptService(t *testing.T) {
 	sc.want("")
 }
 
-func TestExplainAttempt(t *testing.T) {
+func TestAttemptFailsOver(t *testing.T) {
 	sc := backoffScene(t, AllFailRelease)
 	sc.v.Leader = sc.id("n2")
-	const want = "if n1 fails, the group moves to n3"
-	if e, err := Explain(sc.s, sc.v, "web"); err != nil || !slices.Contains(e.Next, want) {
-		t.Errorf("Explain() = %q, %v; want it to contain %q", e.Next, err, want)
+	sc.v.Nodes[sc.id("n1")] = NodeView{}
+	if a, _ := findAssign(Place(sc.s, sc.v), "web"); a.Owner != sc.id("n3") {
+		t.Errorf("Place() after the loss of n1 assigns web to %q, want n3", displayName(sc.s, a.Owner))
 	}
 }
 

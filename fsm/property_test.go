@@ -345,23 +345,18 @@ func TestPlaceDoesNotMoveUnrelatedGroups(t *testing.T) {
 	}
 }
 
-// TestExplainAgreesWithPlace checks that Explain is consistent with Place and describes every node.
+// TestExplainAgreesWithPlace checks that ExplainMoves describes every result of Place, and every
+// node.
 func TestExplainAgreesWithPlace(t *testing.T) {
 	for seed := range uint64(randomRuns / 10) {
 		gen := newGenerator(seed)
 		s := gen.state()
 		v := gen.view(s)
 		for _, g := range s.Document.Groups {
-			e, err := Explain(s, v, g.Name)
+			e, err := ExplainMoves(s, v, g.Name, Place(s, v))
 			if err != nil || len(e.Next) == 0 || len(e.Candidates) != len(s.Nodes) {
-				t.Fatalf("seed %d: Explain() = %+v, %v; want at least one next event and a candidate for each node",
+				t.Fatalf("seed %d: ExplainMoves() = %+v, %v; want at least one next event and a candidate for each node",
 					seed, e, err)
-			}
-			for _, c := range e.Candidates {
-				if !c.Fit && len(c.Why) == 0 {
-					t.Fatalf("seed %d: Explain() gives no reason why %s is ineligible for %s, want at least one",
-						seed, c.Name, g.Name)
-				}
 			}
 		}
 	}

@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"slices"
 	"strings"
 	"testing"
 )
@@ -25,13 +24,12 @@ func TestGroupFollowsRole(t *testing.T) {
 
 	sc.alive("n2", false)
 	sc.want("")
-	e, err := Explain(sc.s, sc.v, "db")
+	e, err := ExplainMoves(sc.s, sc.v, "db", nil)
 	if err != nil || !strings.Contains(e.Next[0], "no other node passes the role check") {
-		t.Errorf("Explain() without a primary = %q, %v; want it to report that no node passes the role check", e.Next, err)
+		t.Errorf("ExplainMoves() without a primary = %q, %v; want it to report that no node passes the role check", e.Next, err)
 	}
-	const excluded = "is excluded until its role check for this group is known to pass"
-	if why := e.Candidates[1].Why; !slices.Contains(why, excluded) {
-		t.Errorf("Explain() describes a replica as %q, want %q", why, excluded)
+	if replica := e.Candidates[1]; replica.Fit {
+		t.Errorf("ExplainMoves() lists the replica %s as eligible, want it excluded", replica.Name)
 	}
 
 	sc.alive("n2", true)

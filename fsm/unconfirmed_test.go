@@ -3,6 +3,7 @@ package fsm
 import (
 	"errors"
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -24,6 +25,32 @@ func unconfirmedHolderNames(s *State, name string) (by []string) {
 		by = append(by, s.Nodes[h.Node].Name)
 	}
 	return by
+}
+
+// A log below format version 4 does not say who has held a VIP. After the raise, every member
+// therefore counts as a possible holder of each VIP with QuorumLossHold.
+func TestRaiseListsEveryMemberAsHolder(t *testing.T) {
+	t.Parallel()
+	old := mustApply(t, formed(t, withHold(web), db), raise(1), assign("web", a, 0))
+	s := mustApply(t, old, raise(Level))
+	var got []string
+	for _, h := range s.HeldOn {
+		got = append(got, s.Nodes[h.Node].Name)
+		if !slices.Equal(h.Addresses, web.Addrs()) {
+			t.Errorf("after the raise, %s may hold %v, want %v", s.Nodes[h.Node].Name, h.Addresses, web.Addrs())
+		}
+	}
+	if want := []string{"n1", "n2"}; !slices.Equal(got, want) {
+		t.Errorf("possible holders after a raise from level 1 = %q, want %q", got, want)
+	}
+
+	tracked := mustApply(t, old, raise(4))
+	for id := range tracked.Nodes {
+		tracked = mustApply(t, tracked, Command{LetGo: &LetGo{Node: id, Index: tracked.Index}})
+	}
+	if got := mustApply(t, tracked, raise(Level)).HeldOn; got != nil {
+		t.Errorf("HeldOn after a raise from level 4 = %v, want it to stay empty", got)
+	}
 }
 
 // TestUnconfirmedHoldList checks that a node is listed from when it loses a VIP that it may hold
