@@ -81,8 +81,7 @@ func newLink(cfg Config) *Link {
 // NewClient returns a Client for a process that does not listen for connections.
 func NewClient(cfg Config) *Client { return newLink(cfg).client }
 
-// ReportFailure tells the peer why a node's daemon is not running. Peers of older versions reply
-// with a *RemoteError.
+// ReportFailure tells the peer why a node's daemon is not running.
 func (c *Client) ReportFailure(ctx context.Context, to Peer, f DaemonFailure) error {
 	return c.call(ctx, to, pathFailed, helloTimeout, f, &struct{}{})
 }
@@ -124,20 +123,19 @@ func (c *Client) Join(ctx context.Context, to Peer, node fsm.Node) error {
 	return c.call(ctx, to, pathJoin, joinTimeout, node, &struct{}{})
 }
 
-// Validate asks a node to check a cluster configuration. A node of an older version that does not
-// know some part of the configuration replies with a *RemoteError.
+// Validate asks a node to check a cluster configuration. A node that does not know some part of the
+// configuration replies with a *RemoteError.
 func (c *Client) Validate(ctx context.Context, to Peer, d fsm.Document) (Validation, error) {
 	return callTyped[Validation](ctx, c, to, pathValidate, validateTimeout, d)
 }
 
 // Doctor asks a node to take part in a `quorate doctor` test, and returns the node's result when
-// the test is over. Nodes of older versions that lack this call reply with a *RemoteError.
+// the test is over.
 func (c *Client) Doctor(ctx context.Context, to Peer, request json.RawMessage) (json.RawMessage, error) {
 	return callTyped[json.RawMessage](ctx, c, to, pathDoctor, doctorTimeout, request)
 }
 
-// RunDrill asks a node to perform its part of a fault drill, and returns the node's reply. Nodes of
-// older versions that lack this call reply with a *RemoteError.
+// RunDrill asks a node to perform its part of a fault drill, and returns the node's reply.
 func (c *Client) RunDrill(ctx context.Context, to Peer, request json.RawMessage) (json.RawMessage, error) {
 	return callTyped[json.RawMessage](ctx, c, to, pathTry, tryTimeout, request)
 }

@@ -40,6 +40,11 @@ type Handlers interface {
 	Campaign(ctx context.Context, from fsm.InstanceID) error
 	// Join asks the leader to add a node.
 	Join(ctx context.Context, from fsm.InstanceID, node fsm.Node) error
+	// Rekey performs one step of a key rotation. It returns the fingerprints of this node's keys
+	// after the step, starting with the key that the node sends with.
+	Rekey(ctx context.Context, from fsm.InstanceID, step RekeyStep) ([]string, error)
+	// Failed tells this node why the daemon of another node could not start.
+	Failed(ctx context.Context, f DaemonFailure) error
 	OperatorHandlers
 }
 
@@ -55,24 +60,10 @@ type OperatorHandlers interface {
 	Try(ctx context.Context, from fsm.InstanceID, question json.RawMessage) (json.RawMessage, error)
 }
 
-// A Rekeyer can rotate the cluster key. It is separate from Handlers because programs written for
-// release 8e083f1 implement Handlers without it.
-type Rekeyer interface {
-	// Rekey performs one step of a key rotation. It returns the fingerprints of this node's keys
-	// after the step, starting with the key that the node sends with.
-	Rekey(ctx context.Context, from fsm.InstanceID, step RekeyStep) ([]string, error)
-}
-
 // A DaemonFailure says why a node's daemon is not running.
 type DaemonFailure struct {
 	Node  string `json:"node"` // name of the node
 	Error string `json:"error"`
-}
-
-// FailureHandlers is an optional interface for Handlers that want to be notified of daemons that
-// failed to start.
-type FailureHandlers interface {
-	Failed(ctx context.Context, f DaemonFailure) error
 }
 
 // A Validation lists the problems that one node found in a cluster configuration, one line each.
@@ -81,12 +72,11 @@ type Validation struct {
 	Errors []string `json:"errors,omitempty"`
 	// Settings that are allowed but probably not intended.
 	Warnings []string `json:"warnings,omitempty"`
-	// The path of the key that each of Errors concerns, or "" if it concerns none. Nodes that do
-	// not support format version 8 omit the list.
+	// The path of the key that each of Errors concerns, or "" if it concerns none.
 	ErrorKeys []string `json:"error_keys,omitempty"`
 	// The machine-readable kind of each of Errors. An entry can be empty or missing.
 	ErrorCodes []string `json:"error_codes,omitempty"`
-	// The node's subnets, by interface name. Releases up to format version 11 omit them.
+	// The node's subnets, by interface name.
 	Subnets map[string][]netip.Prefix `json:"subnets,omitempty"`
 }
 

@@ -95,13 +95,10 @@ func (l *Link) rpcHandler(h Handlers) http.Handler {
 	registerCall(mux, pathValidate, h.Validate)
 	registerCall(mux, pathDoctor, h.Doctor)
 	registerCall(mux, pathTry, h.Try)
-	if f, ok := h.(FailureHandlers); ok {
-		registerCall(mux, pathFailed,
-			withEmptyReply(func(ctx context.Context, _ fsm.InstanceID, in DaemonFailure) error {
-				return f.Failed(ctx,
-					in)
-			}))
-	}
+	registerCall(mux, pathFailed,
+		withEmptyReply(func(ctx context.Context, _ fsm.InstanceID, in DaemonFailure) error {
+			return h.Failed(ctx, in)
+		}))
 	registerCall(mux, pathRekey, func(ctx context.Context, from fsm.InstanceID, in rekeyRequest) (rekeyReply, error) {
 		step := RekeyStep{Change: in.Change, Over: in.Over}
 		for _, secret := range in.Keys {
@@ -111,11 +108,7 @@ func (l *Link) rpcHandler(h Handlers) http.Handler {
 			}
 			step.Keys = append(step.Keys, k)
 		}
-		r, ok := h.(Rekeyer)
-		if !ok {
-			return rekeyReply{}, errors.New("this node does not support key rotation")
-		}
-		all, err := r.Rekey(ctx, from, step)
+		all, err := h.Rekey(ctx, from, step)
 		return rekeyReply{all}, err
 	})
 	registerCall(mux, pathPropose,
