@@ -407,16 +407,15 @@ func TestSnapshotFile(t *testing.T) {
 func TestDescribeRemainingVoters(t *testing.T) {
 	for _, tt := range []struct {
 		voters    int
-		tolerance *int
+		tolerance int
 		want      string
 	}{
-		{1, new(0), "no fault tolerance"},
-		{2, new(0), "if either fails"},
-		{3, new(1), "3 voters remain: the cluster tolerates 1 failure"},
-		{3, new(0), "no fault tolerance, because not all of them are ready"},
-		{3, nil, "`quorate status` shows"},
-		{5, new(1), "tolerates 1 failure"},
-		{5, new(2), "tolerates 2 failures"},
+		{1, 0, "no fault tolerance"},
+		{2, 0, "if either fails"},
+		{3, 1, "3 voters remain: the cluster tolerates 1 failure"},
+		{3, 0, "no fault tolerance, because not all of them are ready"},
+		{5, 1, "tolerates 1 failure"},
+		{5, 2, "tolerates 2 failures"},
 	} {
 		got := describeRemainingVoters(api.Removed{Voters: tt.voters, FaultTolerance: tt.tolerance})
 		if !strings.Contains(got, tt.want) {

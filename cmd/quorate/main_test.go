@@ -20,6 +20,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/doctor"
 	"github.com/quorate/quorate/internal/host"
@@ -199,6 +200,7 @@ func healthyStatus() nodestatus.Status {
 		Ready:         true,
 		Fence:         "bpf",
 		LeaseMS:       250,
+		GraceMS:       election.Millis(election.GraceWithBPFFence),
 		RenewMS:       83.333,
 		State:         "running",
 		FormatVersion: 1,

@@ -55,10 +55,8 @@ func describeRemainingVoters(r api.Removed) string {
 		return "1 voter remains: no fault tolerance; add two nodes"
 	case r.Voters == 2:
 		return remain + ": no fault tolerance, the VIPs go down if either fails; add a node or a witness"
-	case r.FaultTolerance == nil: // the daemon runs an earlier release
-		return remain + "; `quorate status` shows how many may fail"
-	case *r.FaultTolerance < 1:
+	case r.FaultTolerance < 1:
 		return remain + ": no fault tolerance, because not all of them are ready; see `quorate status`"
 	}
-	return remain + ": the cluster " + diagnose.DescribeTolerance(*r.FaultTolerance)
+	return remain + ": the cluster " + diagnose.DescribeTolerance(r.FaultTolerance)
 }

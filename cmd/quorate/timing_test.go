@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/cli/render"
 	"github.com/quorate/quorate/internal/cli/timing"
@@ -43,13 +44,13 @@ func TestExplainTiming(t *testing.T) {
 	b := must.Get(json.MarshalIndent(r, "", "  "))(t)
 	goldenText(t, "timing-json", string(b)+"\n")
 	slow := st
-	slow.FormatVersion = fsm.Level
 	slow.SlowestSyncMS = 50
 	r = timing.NewReport(slow, timingDocument())
 	goldenText(t, "timing-slow-disks", text(0))
 	st.Fence = "lifetime"
 	st.LeaseMS = 3000
 	st.RenewMS = 1000
+	st.GraceMS = election.Millis(election.GraceWithLifetimeFence)
 	r = timing.NewReport(st, timingDocument())
 	goldenText(t, "timing-lifetime", text(0))
 }

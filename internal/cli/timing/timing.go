@@ -94,14 +94,7 @@ type Lease struct {
 func NewReport(st nodestatus.Status, doc fsm.Document) *Report {
 	lease := humanize.FromMillis(st.LeaseMS)
 	renew := humanize.FromMillis(st.RenewMS)
-	grace := election.GraceWithBPFFence
-	switch {
-	case st.GraceMS > 0:
-		grace = humanize.FromMillis(st.GraceMS)
-	case st.Fence == nodestatus.FenceLifetime:
-		// Older daemons do not report the lease's grace period, so use the default for this mode.
-		grace = election.GraceWithLifetimeFence
-	}
+	grace := humanize.FromMillis(st.GraceMS)
 	fence := config.BPF
 	if st.Fence == nodestatus.FenceLifetime {
 		fence = config.Lifetime

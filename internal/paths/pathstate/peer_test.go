@@ -185,16 +185,11 @@ func TestLastPathIsNotReset(t *testing.T) {
 
 func TestReportEncoding(t *testing.T) {
 	r := Report{Stamp: peerStamp(3), Echo: election.Timestamp{Boot: ownBoot, At: 4}, Failed: [2]bool{Second: true}, Query: true}
-	const released = "020000000000000000000000000000000000000000000003" +
-		"010000000000000000000000000000000000000000000004" + "0001" + "01"
-	payload, _ := hex.DecodeString(released)
-	if got, err := DecodeReport(payload); got != r || err != nil {
-		t.Errorf("DecodeReport(a report of f0b6f2b9) = %+v, %v, want %+v", got, err, r)
-	}
-	// That release ignores what follows its own fields.
 	r.Received = [2]election.Instant{5, 6}
 	r.MajorityAt = [2]election.Instant{7, 8}
-	const want = released + "0000000000000005" + "0000000000000006" + "0000000000000007" + "0000000000000008"
+	const want = "020000000000000000000000000000000000000000000003" +
+		"010000000000000000000000000000000000000000000004" + "0001" + "01" +
+		"0000000000000005" + "0000000000000006" + "0000000000000007" + "0000000000000008"
 	if got := hex.EncodeToString(r.Encode()); got != want {
 		t.Errorf("Encode() = %s, want %s", got, want)
 	}
@@ -203,11 +198,10 @@ func TestReportEncoding(t *testing.T) {
 func FuzzDecodeReport(f *testing.F) {
 	valid := Report{Stamp: peerStamp(3), Query: true}.Encode()
 	f.Add(valid[1:])
-	f.Add(valid[:shortReportLen])
 	f.Add(append(valid, "a later field"...))
 	f.Fuzz(func(t *testing.T, payload []byte) {
 		r, err := DecodeReport(payload)
-		if (err != nil) != (len(payload) < shortReportLen) {
+		if (err != nil) != (len(payload) < len(valid)) {
 			t.Fatalf("DecodeReport(%x) = %v, want an error only for a short payload", payload, err)
 		}
 		if again, _ := DecodeReport(r.Encode()); again != r {

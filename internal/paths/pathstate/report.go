@@ -3,7 +3,6 @@ package pathstate
 import (
 	"encoding/binary"
 	"fmt"
-	"slices"
 
 	"github.com/quorate/quorate/election"
 )
@@ -20,17 +19,11 @@ type Report struct {
 	Failed [2]bool            // by Path
 	Query  bool               // the receiver is to reply with a Report
 
-	// Release f0b6f2b9 does not send the fields below, which are then zero. Both are indexed by Path.
+	// The fields below are indexed by Path.
 
 	Received   [2]election.Instant // like Echo.At, for each path
 	MajorityAt [2]election.Instant // the sender's Reach.MajorityAt, on the clock of Stamp
 }
-
-// Lengths of an encoded Report.
-const (
-	shortReportLen = 51 // up to and including Query
-	reportLen      = shortReportLen + 32
-)
 
 // Encode returns the payload of the datagram that carries r.
 func (r Report) Encode() []byte {
@@ -40,9 +33,6 @@ func (r Report) Encode() []byte {
 
 // DecodeReport is the inverse of Report.Encode.
 func DecodeReport(payload []byte) (Report, error) {
-	if len(payload) >= shortReportLen && len(payload) < reportLen {
-		payload = slices.Concat(payload[:shortReportLen], make([]byte, reportLen-shortReportLen))
-	}
 	var r Report
 	if _, err := binary.Decode(payload, binary.BigEndian, &r); err != nil {
 		return Report{}, fmt.Errorf("decode a path report of %d bytes: %w", len(payload), err)

@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/quorate/quorate/election/durable"
 	"github.com/quorate/quorate/election/peerlink"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/witness"
@@ -126,11 +125,7 @@ func (s *Server) createTenant(meta tenantMeta, keys peerlink.Keys) (*tenant, err
 	err := s.deleteTenant(meta.Cluster)
 	if err == nil {
 		err = errors.Join(os.MkdirAll(path, 0o700), keys.Write(filepath.Join(path, fileKeys)),
-			writeJSON(filepath.Join(path, fileTenantMeta), meta),
-			// The file "state" makes a downgrade to release 1c6c6ae safe. If that release cannot
-			// find the votes in its own format, this file makes it create a new witness identity
-			// instead of reusing the old one.
-			durable.Replace(filepath.Join(path, "state"), []byte("The votes are in clusters.db.\n"), 0o600))
+			writeJSON(filepath.Join(path, fileTenantMeta), meta))
 	}
 	// Write the record of the Raft vote last: without it the cluster's other files are not used.
 	if err == nil {

@@ -75,7 +75,7 @@ func Inspect(ctx context.Context, dir string) *Status {
 	default:
 		st.State = StateRunning
 		st.Clusters = clusters
-		// Ignore the errors, because a witness of an earlier release lacks these routes.
+		// The witness has just replied, and the status is useful without these details.
 		st.DiskProblem, _ = api.Request[string](ctx, socket, http.MethodGet, "/v1/disk-problem")
 		unit, _ := api.Request[string](ctx, socket, http.MethodGet, "/v1/unit")
 		if unit = cmp.Or(unit, unitfile.Witness); unitfile.IsDisabled(os.DirFS("/"), unit) {
