@@ -34,9 +34,9 @@ func TestApplyAsksBeforeUndoing(t *testing.T) {
 		flag   string
 		asks   bool
 	}{
-		"stale file":                       {[]string{"checks.app.fall"}, "--yes=false", true},
-		"stale file with --yes":            {[]string{"checks.app.fall"}, "--yes", false},
-		"current file, or an older daemon": {nil, "--yes=false", false},
+		"stale file":            {[]string{"checks.app.fall"}, "--yes=false", true},
+		"stale file with --yes": {[]string{"checks.app.fall"}, "--yes", false},
+		"current file":          {nil, "--yes=false", false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			a := &fakeAdmin{applied: appliedChange}

@@ -24,10 +24,10 @@ func TestStatus(t *testing.T) {
 				Fence:    "bpf",
 				LeaseMS:  250,
 				State:    "pledging",
-				Problems: []string{"10.0.0.3:7950 does not answer: all of peers must be reached once"},
 				VIPs:     []nodestatus.VIPStatus{},
 				Members:  []nodestatus.MemberStatus{},
 			}
+			s.AddProblem("", "10.0.0.3:7950 does not answer: all of peers must be reached once")
 		},
 		"status-alone": func(s *nodestatus.Status) {
 			s.Quorum = false
@@ -119,7 +119,7 @@ func TestStatus(t *testing.T) {
 			s.Ready = false
 			s.Leader = ""
 			s.State = "stopping"
-			s.Problems = []string{"the clock is being slewed by 83000 ppm, the lease allows ±4000"}
+			s.AddProblem("", "the clock is being slewed by 83000 ppm, the lease allows ±4000")
 			s.VIPs[0] = nodestatus.VIPStatus{
 				Name:      "web",
 				Addresses: []string{"10.0.0.200/24"},

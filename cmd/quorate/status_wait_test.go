@@ -13,7 +13,7 @@ import (
 func TestStatusWaitsForVerdict(t *testing.T) {
 	f := &fakeAgent{state: healthyStatus()}
 	f.state.Starting = true
-	f.state.Problems = []string{"a problem that resolves itself"}
+	f.state.AddProblem("", "a problem that resolves itself")
 	_, socket := startDaemon(t, f)
 	code, stdout, stderr := quorate(t, "status", "--wait", "1ns", "--socket", socket)
 	if code != exitOK || !strings.Contains(stdout, "has just started") {
@@ -27,6 +27,7 @@ func TestStatusWaitsForVerdict(t *testing.T) {
 		func(s *nodestatus.Status) {
 			s.Starting = false
 			s.Problems = nil
+			s.ProblemDetails = nil
 		},
 	}
 	f.mu.Unlock()

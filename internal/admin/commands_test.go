@@ -286,19 +286,17 @@ func TestCheckSize(t *testing.T) {
 	}
 }
 
-// TestValidationErrors checks that a peer's error gets its key and position in either format.
+// TestValidationErrors checks that a peer's error gets its key and position.
 func TestValidationErrors(t *testing.T) {
 	_, locate, err := config.ParsePart(t.Context(), "", "f.yaml", []byte(before))
 	must.Do(t, err)
 	const key = "vips.web.interface"
-	for name, reply := range map[string]peerlink.Validation{
-		"current":  {Errors: []string{"any wording"}, ErrorKeys: []string{key}, ErrorCodes: []string{"no-interface"}},
-		"released": {Errors: []string{key + ": no such interface on this host"}},
-	} {
-		err := errors.Join(validationErrors("n2", reply, locate)...)
-		want := api.KeyError{Node: "n2", Key: key, Text: reply.Errors[0], Code: strings.Join(reply.ErrorCodes, "")}
-		if got, _ := errors.AsType[api.KeyError](err); got != want || !strings.HasPrefix(err.Error(), "n2: f.yaml:3:") {
-			t.Errorf("validationErrors(%s reply) = %q with %#v, want n2: f.yaml:3 with %#v", name, err, got, want)
-		}
+	reply := peerlink.Validation{
+		Errors: []string{"any wording"}, ErrorKeys: []string{key}, ErrorCodes: []string{"no-interface"},
+	}
+	err = errors.Join(validationErrors("n2", reply, locate)...)
+	want := api.KeyError{Node: "n2", Key: key, Text: reply.Errors[0], Code: "no-interface"}
+	if got, _ := errors.AsType[api.KeyError](err); got != want || !strings.HasPrefix(err.Error(), "n2: f.yaml:3:") {
+		t.Errorf("validationErrors() = %q with %#v, want n2: f.yaml:3 with %#v", err, got, want)
 	}
 }

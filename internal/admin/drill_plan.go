@@ -230,16 +230,12 @@ func (r *drillRun) selectProbes(ctx context.Context) (objections []string) {
 		return []string{"no node on the LAN can probe the VIP, apart from its owner" +
 			humanize.Parenthesize(strings.Join(failures, "; "))}
 	}
-	r.report.SelfMeasured = last[0].reply.CanSelfMeasure
-	return selfMeasureObjections(r.st, last[0])
+	r.report.SelfMeasured = true
+	return selfMeasureObjections(r.st)
 }
 
 // selfMeasureObjections returns the objections to a drill in which only the next owner probes the VIP.
-func selfMeasureObjections(st nodestatus.Status, next *probeNode) (out []string) {
-	if !next.reply.CanSelfMeasure {
-		out = append(out, fmt.Sprintf("only %s can probe the VIP, and its version of quorate cannot measure its own "+
-			"takeover; upgrade %[1]s first", next.Name))
-	}
+func selfMeasureObjections(st nodestatus.Status) (out []string) {
 	for _, m := range st.Members {
 		if !m.Alive {
 			out = append(out, fmt.Sprintf("%s is unreachable, so a failure during the drill could leave the VIP down", m.Name))

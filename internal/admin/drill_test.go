@@ -103,17 +103,15 @@ func TestCaveatIfProbingEndsBeforeWorstCase(t *testing.T) {
 
 func TestSelfMeasureObjections(t *testing.T) {
 	for name, tc := range map[string]struct {
-		upgraded, thirdAlive bool
-		want                 []string // a substring of each objection
+		thirdAlive bool
+		want       []string // a substring of each objection
 	}{
-		"healthy pair":                  {true, true, nil},
-		"standby of an earlier release": {false, true, []string{"upgrade n2 first"}},
-		"third node down":               {true, false, []string{"n3 is unreachable"}},
+		"healthy pair":    {true, nil},
+		"third node down": {false, []string{"n3 is unreachable"}},
 	} {
 		st, _ := healthyCluster()
 		st.Members[2].Alive = tc.thirdAlive
-		next := &probeNode{MemberStatus: st.Members[1], reply: drillReply{CanSelfMeasure: tc.upgraded}}
-		if got := selfMeasureObjections(st, next); !slices.EqualFunc(got, tc.want, strings.Contains) {
+		if got := selfMeasureObjections(st); !slices.EqualFunc(got, tc.want, strings.Contains) {
 			t.Errorf("%s: selfMeasureObjections = %q, want objections containing %q", name, got, tc.want)
 		}
 	}

@@ -14,26 +14,16 @@ type Failure struct {
 	Output string `json:"output,omitempty"`
 }
 
-// outputMarker precedes a program's output. It must not change: releases up to format version 7
-// search for it to keep the output from their HTTP clients.
-const outputMarker = "; it printed last: "
-
 // String returns the text, followed by the output if there is any.
 func (f Failure) String() string {
 	if f.Output == "" {
 		return f.Text
 	}
-	return f.Text + outputMarker + f.Output
+	return f.Text + "; it printed last: " + f.Output
 }
 
 // WithoutOutput returns f without the program's output.
 func (f Failure) WithoutOutput() Failure { return Failure{Text: f.Text} }
-
-// ParseReleasedFailure splits a description from a release up to format version 7.
-func ParseReleasedFailure(description string) Failure {
-	text, output, _ := strings.Cut(description, outputMarker)
-	return Failure{Text: text, Output: output}
-}
 
 // SetFailures sets the group's failures of weight 0 and its weighted ones, and the fields that
 // describe them.

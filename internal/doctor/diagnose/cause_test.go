@@ -17,17 +17,18 @@ func TestRootCauseComesFirst(t *testing.T) {
 	}
 	// unformed returns the status of a node without a cluster, with the given links to its peers.
 	unformed := func(step nodestatus.NodePhase, reason, advice string, links ...nodestatus.LinkStatus) nodestatus.Status {
-		return nodestatus.Status{
+		s := nodestatus.Status{
 			Cluster:  "prod",
 			Node:     "n1",
 			Election: "raft",
 			State:    step,
-			Problems: []string{string(step) + ": " + reason + "; " + advice},
 			Around: nodestatus.Around{
 				Links:     links,
 				Formation: &nodestatus.FormationStatus{Step: step, Reason: reason, Hint: advice},
 			},
 		}
+		s.AddProblem(nodestatus.CodeFormation, string(step)+": "+reason+"; "+advice)
+		return s
 	}
 	// formed returns the status of a three-node cluster in which the named nodes are unreachable.
 	formed := func(quorum bool, unreachable string, links ...nodestatus.LinkStatus) nodestatus.Status {
@@ -61,7 +62,7 @@ func TestRootCauseComesFirst(t *testing.T) {
 	}{
 		"waiting for a peer": {unformed("waiting", waitReason, "start quorate there", link("2", "well"), link("3", "silent")),
 			finding.Outage, "this node has not joined a cluster yet: " + waitReason, "start quorate there", ""},
-		"an older daemon": {
+		"no reason yet": {
 			nodestatus.Status{State: "waiting"},
 			finding.Outage,
 			"the cluster is not formed yet (waiting)",

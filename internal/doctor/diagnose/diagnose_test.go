@@ -144,7 +144,8 @@ func TestMostSevereFirst(t *testing.T) {
 			*s = nodestatus.Status{Node: "n1", State: "pledging"}
 		}, finding.Outage, "not formed yet (pledging)", "no cluster, seen from n1: no voters known"},
 		"removed": {func(s *nodestatus.Status) {
-			*s = nodestatus.Status{State: "removed", Problems: []string{"stop it"}}
+			*s = nodestatus.Status{State: "removed"}
+			s.AddProblem("", "stop it")
 		}, finding.Warning, "stop it", "no cluster"},
 		"standalone VRRP router": {func(s *nodestatus.Status) {
 			*s = nodestatus.Status{Node: "n1", Election: nodestatus.ElectionVRRP}
@@ -168,10 +169,10 @@ func TestMostSevereFirst(t *testing.T) {
 // TestRemovedNode checks that a removed node reports its removal and nothing else.
 func TestRemovedNode(t *testing.T) {
 	s := nodestatus.Status{
-		Node:     "n3",
-		State:    "removed",
-		Election: "raft",
-		Problems: []string{"this node was removed from the cluster: stop it"},
+		Node:           "n3",
+		State:          "removed",
+		Election:       "raft",
+		ProblemDetails: []nodestatus.Problem{{Message: "this node was removed from the cluster: stop it"}},
 	}
 	if got := Findings(s); len(got) != 1 {
 		t.Errorf("Findings(removed node) = %v, want exactly one", got)

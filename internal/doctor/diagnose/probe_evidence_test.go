@@ -31,7 +31,7 @@ func TestPassNeedsEvidence(t *testing.T) {
 		change func(*doctor.Facts)
 		lost   string
 	}{
-		"older version": {func(f *doctor.Facts) {
+		"no preflight or memory": {func(f *doctor.Facts) {
 			f.Preflight = nil
 			f.Host.Memory = nil
 		}, "config memory-lock standby"},

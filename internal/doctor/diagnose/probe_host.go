@@ -49,7 +49,7 @@ func (e hostEvaluator) checkHost() {
 	e.checkRoutes()
 	e.checkBGPSessions()
 	h := e.Host
-	for _, p := range probedProblems(e.Facts) {
+	for _, p := range e.Facts.ProblemDetails {
 		// Skip the coordinating node, whose problems are already reported from its status.
 		if e.in.Status == nil || e.Name != e.in.Node {
 			e.findings = append(e.findings, problemFinding(e.Name, e.witness, p))

@@ -42,9 +42,6 @@ func DerivedProblems(s nodestatus.Status) (problems []nodestatus.Problem) {
 // PrimaryProblems returns the node's problems, except for those that repeat another field of the
 // status. Those fields have findings with their own ids.
 func PrimaryProblems(s nodestatus.Status) []nodestatus.Problem {
-	if len(s.ProblemDetails) != len(s.Problems) {
-		return releasedProblems(s)
-	}
 	return slices.DeleteFunc(slices.Clone(s.ProblemDetails), nodestatus.Problem.RepeatsField)
 }
 

@@ -47,21 +47,6 @@ func TestDerivedProblems(t *testing.T) {
 			if got := PrimaryProblems(s); !slices.Equal(got, s.ProblemDetails[:1]) {
 				t.Errorf("PrimaryProblems() = %q, want only the full disk", got)
 			}
-			s.ProblemDetails = nil
-			if got := PrimaryProblems(s); len(got) != 1 || got[0].Message != "the disk is full" {
-				t.Errorf("PrimaryProblems(status of a released daemon) = %q, want only the full disk", got)
-			}
 		})
-	}
-}
-
-// TestStandbyProblemFromOlderDaemon checks that a missing standby is reported only as a problem if
-// the daemon does not set VIPStatus.NoStandby.
-func TestStandbyProblemFromOlderDaemon(t *testing.T) {
-	s := healthyStatus()
-	s.Problems = []string{"no other node may take web, should the owner fail: " +
-		"each is drained, not heard, a witness, or of priority 0"}
-	if got := Findings(s); len(got) != 1 || got[0].Message != s.Problems[0] {
-		t.Errorf("Findings(status of an older daemon without a standby) = %+v, want only its problem text", got)
 	}
 }

@@ -225,7 +225,7 @@ func TestBlockedPortIsNamed(t *testing.T) {
 }
 
 // TestOwnerReportIsNotHiddenByStandby fails a health check on two nodes. The standby must lead with
-// the owner's failure and its details, also if the owner runs a release whose reports have no codes.
+// the owner's failure and its details.
 func TestOwnerReportIsNotHiddenByStandby(t *testing.T) {
 	owner, standby := ownerAndStandby()
 	for _, s := range []nodestatus.Status{owner, standby} {
@@ -233,19 +233,11 @@ func TestOwnerReportIsNotHiddenByStandby(t *testing.T) {
 		s.VIPs[0].Failing = true
 		s.VIPs[0].SetFailures([]nodestatus.Failure{{Text: "refused by " + s.Node}}, nil)
 	}
-	for name, reports := range map[string][]nodestatus.ReportedFinding{
-		"current": FindingsToReport(owner),
-		"released": {
-			{ID: "check", Grade: "warning", Message: "refused by this node", Group: "web", GroupCount: 1,
-				Open: true},
-		},
-	} {
-		standby.Members[0].Findings = reports
-		got := Findings(standby)
-		want := []string{"owner-failing@n1", "check@n3"}
-		if !slices.Equal(describeFindings(got), want) || !strings.Contains(got[0].Message, "refused by n1") {
-			t.Errorf("Findings() with a %s owner = %+v, want %q with the owner's reason", name, got, want)
-		}
+	standby.Members[0].Findings = FindingsToReport(owner)
+	got := Findings(standby)
+	want := []string{"owner-failing@n1", "check@n3"}
+	if !slices.Equal(describeFindings(got), want) || !strings.Contains(got[0].Message, "refused by n1") {
+		t.Errorf("Findings() = %+v, want %q with the owner's reason", got, want)
 	}
 }
 

@@ -101,7 +101,7 @@ func (c *comparison) describeHost(h *host, answer doctor.ServiceAnswer) {
 	switch {
 	case h.Service != nil: // the host is in an earlier pair too
 	case !h.facts.AnswersServiceQueries:
-		c.omit(h, "its listeners, ports and routes were not compared, because it runs an earlier release")
+		c.omit(h, "its listeners, ports and routes were not compared, because it does not describe them")
 	case answer.Problem != "":
 		c.omit(h, "its listeners, ports and routes were not compared: "+answer.Problem)
 	case answer.Service != nil:

@@ -293,15 +293,15 @@ func TestDestinationOfSYNs(t *testing.T) {
 	}
 }
 
-// A node of an earlier release would take a query for an invalid probe request.
-func TestEarlierReleaseIsNotAsked(t *testing.T) {
-	for _, old := range []string{"n1", "n2"} {
+// A node that does not answer queries, as in shadow mode, gets none.
+func TestNodeWithoutQueriesIsNotAsked(t *testing.T) {
+	for _, name := range []string{"n1", "n2"} {
 		c := newFakeCluster(t, 2)
-		c.nodes[old].facts.AnswersServiceQueries = false
+		c.nodes[name].facts.AnswersServiceQueries = false
 		got := summarize(Compare(c.Input, c.ask))
-		want := []string{"omitted " + old + ": its listeners, ports and routes were not compared, because it runs an earlier release"}
-		if n := c.nodes[old].queries; n > 0 || !slices.Equal(got, want) {
-			t.Errorf("%s of an earlier release got %d queries, and Compare() reports %q; want no query, and %q", old, n, got, want)
+		want := []string{"omitted " + name + ": its listeners, ports and routes were not compared, because it does not describe them"}
+		if n := c.nodes[name].queries; n > 0 || !slices.Equal(got, want) {
+			t.Errorf("%s, which answers no queries, got %d queries, and Compare() reports %q; want no query, and %q", name, n, got, want)
 		}
 	}
 }
