@@ -49,18 +49,16 @@ func (c *controller) applyConfig(
 		if !errors.As(err, &refused) {
 			break
 		}
-		if recorded := c.recordRefusals(pl, groups, rejectedKeys(refused)); !recorded {
+		if recorded := c.recordRefusals(pl, groups, refused.Keys); !recorded {
 			break
 		}
 	}
 	return nil, fmt.Errorf("apply the cluster configuration: %w", err)
 }
 
-// logApplied logs an applied configuration. Log filters rely on both "vips" and its older name,
-// "addresses".
+// logApplied logs an applied configuration.
 func logApplied(a api.Applied, vips int) {
-	const message = "applied cluster configuration"
-	slog.Info(message, "revision", a.Revision, "vips", vips, "addresses", vips, "effects", len(a.Effects))
+	slog.Info("applied cluster configuration", "revision", a.Revision, "vips", vips, "effects", len(a.Effects))
 }
 
 // recordRefusals records which nodes refused which VIPs, given the offending keys of a rejected
@@ -82,7 +80,7 @@ func (c *controller) recordRefusals(pl *plan, all []group, keys []api.KeyError) 
 		if !found {
 			continue
 		}
-		if rejectionCode(e) == "" {
+		if e.Code == "" {
 			slog.Warn("the daemon rejected a VIP", "vip", g.addr, "node", e.Node, "error", e.Text)
 		}
 		reason := pl.explainRejection(g, e)

@@ -8,10 +8,10 @@ import (
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
-// The health check of a Local Service tolerates proxyRestartGrace of failures, so it still passes on
-// a node that has just lost its pod. The daemon ranks a standby by its latest run instead, but that
-// run can predate a change of the endpoints, and the daemon of an earlier release does not do so.
-// This file tracks the nodes whose result may therefore describe a pod that is gone.
+// The health check of a Local Service tolerates proxyRestartGrace of failures, so it still passes
+// on a node that has just lost its pod. The daemon ranks a standby by its latest run instead, but
+// that run can predate a change of the endpoints. This file tracks the nodes whose result may
+// therefore describe a pod that is gone.
 
 const (
 	// endpointSettleTime is how long a node that has a ready endpoint again needs for a current

@@ -60,7 +60,7 @@ func (pl *plan) interfaceField(a netip.Addr) string {
 // explainRejection returns why the daemon rejected the group g, and what to change.
 func (pl *plan) explainRejection(g group, e api.KeyError) string {
 	setInterface := "set " + pl.interfaceField(g.addr) + " to the interface that faces the clients"
-	switch rejectionCode(e) {
+	switch e.Code {
 	case config.CodeNoInterface:
 		return "the node has no interface " + g.Interface + "; " + setInterface
 	case config.CodeNoSubnet:

@@ -166,9 +166,8 @@ func (k *kubeAPI) recordEvent(ctx context.Context, ref corev1.ObjectReference, e
 	}
 	events := k.kube.EventsV1().Events(cmp.Or(ref.Namespace, metav1.NamespaceDefault))
 	if _, err := events.Create(ctx, record, metav1.CreateOptions{}); err != nil {
-		// Log filters rely on both "object" and its older name, "about".
 		name := ref.Namespace + "/" + ref.Name
-		slog.Warn("cannot record event", "object", name, "about", name, "note", e.note, "error", err)
+		slog.Warn("cannot record event", "object", name, "note", e.note, "error", err)
 	}
 }
 

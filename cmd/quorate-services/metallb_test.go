@@ -13,6 +13,7 @@ import (
 
 	"github.com/quorate/quorate/cmd/quorate-services/internal/pool"
 	"github.com/quorate/quorate/internal/api"
+	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -156,23 +157,25 @@ func TestRecordRefusals(t *testing.T) {
 	for range maxApplyAttempts {
 		pl := plan()
 		groups := pl.desiredGroups()
-		refused := ""
+		var refused []api.KeyError
 		for _, g := range groups {
 			for _, n := range nodes {
 				excluded := slices.Contains(g.excludedNodes, n)
 				if n == "n2" && g.services[0].Name == "own" ||
 					!excluded && (g.services[0].Name == "bad" || g.services[0].Name == "lonely" && n != "n1") {
-					refused += fmt.Sprintf("%s: services:2:3: vips.%s.addresses[%s]: is not in any subnet of this host\n",
-						n, g.name, g.addr)
+					refused = append(refused, api.KeyError{
+						Node: n,
+						Key:  fmt.Sprintf("vips.%s.addresses[%s]", g.name, g.addr),
+						Code: config.CodeNoSubnet,
+					})
 				}
 			}
 		}
-		if refused == "" {
+		if refused == nil {
 			break
 		}
-		released := &api.Error{Text: "nothing was changed, because not every node can do its part:\n" + refused}
-		if !c.recordRefusals(pl, groups, rejectedKeys(released)) {
-			t.Fatalf("recordRefusals() = false, want it to recognize these refusals:\n%s", refused)
+		if !c.recordRefusals(pl, groups, refused) {
+			t.Fatalf("recordRefusals() = false, want it to recognize these refusals:\n%+v", refused)
 		}
 	}
 	pl := plan()

@@ -20,7 +20,7 @@ import (
 const podLockDir = "/run/quorate-pod"
 
 // lockPod waits for the lock on dir, and returns the function that releases it. Where dir does not
-// exist, as with the manifests of earlier releases, there is nothing to lock.
+// exist, as in a pod without that volume, there is nothing to lock.
 func lockPod(dir string) (unlock func(), err error) {
 	f, err := os.Open(dir)
 	if errors.Is(err, fs.ErrNotExist) {

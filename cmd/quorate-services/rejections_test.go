@@ -7,14 +7,13 @@ import (
 )
 
 func TestWasRefused(t *testing.T) {
-	released := []string{"is ineligible for this group: another host is using one of the VIPs"}
+	why := []string{"is ineligible for this group: another host is using one of the VIPs"}
 	for _, tc := range []struct {
 		candidate fsm.Candidate
 		want      bool
 	}{
 		{fsm.Candidate{Unfit: []string{"kernel-refused"}, Why: []string{"any wording"}}, true},
-		{fsm.Candidate{Unfit: []string{"check-failed"}, Why: released}, false},
-		{fsm.Candidate{Why: released}, true},
+		{fsm.Candidate{Unfit: []string{"check-failed"}, Why: why}, false},
 		{fsm.Candidate{Why: []string{"is drained"}}, false},
 	} {
 		if got := wasRefused(tc.candidate); got != tc.want {

@@ -69,7 +69,7 @@ func sourceRestrictions(services []*corev1.Service, vips map[netip.Addr]bool) []
 // kube-proxy in iptables mode drops them only after NAT, when a hostPort may have taken them.
 //
 // All their sets are inline. The rules can therefore be read from the kernel and written back while
-// the Services are unknown, and an earlier release removes them completely.
+// the Services are unknown.
 type sourceRules struct {
 	rules [][]expr.Any
 	sets  []nftable.Set
