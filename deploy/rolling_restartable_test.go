@@ -40,10 +40,6 @@ func TestRollingRestartSparesNodeThatCannotStart(t *testing.T) {
 			setup: clusterSetup{restartCause: causeIf("log", "drain n1", lostData)},
 			want:  []string{n1[0], n1[2]}, wantOutput: "n1 would not survive a restart (" + lostData + ")",
 		},
-		"without --json": {
-			setup:      clusterSetup{restartCause: causeIf("log", "", lostData), refused: " --json"},
-			wantOutput: "n1 would not come back after a restart, because " + lostData,
-		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -167,8 +167,7 @@ func TestRollingRestartKeepsFailback(t *testing.T) {
 			wantMoves: []string{"n1: quorate move mail n2"},
 		},
 		"one other member": {setup: clusterSetup{witness: "n3"}},
-		// The script of add7414 did not use --json, so sudo rules may not allow it.
-		"settings unknown": {setup: clusterSetup{refused: " --json"}},
+		"settings unknown": {setup: clusterSetup{refused: " explain *"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			tc.setup.owners = map[string]string{"web": "n1", "mail": "n1"}

@@ -14,8 +14,7 @@ rules:
   - {apiGroups: [events.k8s.io], resources: [events], verbs: [create]}
   - {apiGroups: [metallb.io], resources: [ipaddresspools, l2advertisements, servicel2statuses], verbs: [list]}
   - {apiGroups: [metallb.io], resources: [ipaddresspools/status], verbs: [patch]}
-  # Read only to warn that BGP is not supported. Earlier versions of the controller stop working
-  # without this rule, so keep it until every node is upgraded.
+  # Read only to warn that BGP is not supported.
   - {apiGroups: [metallb.io], resources: [bgpadvertisements, bgppeers, bfdprofiles, communities], verbs: [list]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
