@@ -59,7 +59,7 @@ func (c *Controller) canRelyOnCampaign(id fsm.InstanceID) bool {
 func (c *Controller) isRetryHopeless() bool {
 	s := c.shared
 	wouldVote := func(id fsm.InstanceID) bool {
-		suppliesEntries := s.Peer(id).NeverLeads && s.CanCatchUpFromWitness(s.Self.ID)
+		suppliesEntries := s.Peer(id).NeverLeads && s.WitnessHasBacklog
 		return id == s.Self.ID || s.ReceivesFrom(id) && (!s.HasAppliedMore(id) || suppliesEntries)
 	}
 	return c.campaignedAgainst == s.Leader.Term && !s.VoterLog.Last.MajorityMatches(wouldVote)

@@ -50,7 +50,7 @@ func inferLeader(s *core.NodeState) (leader core.LeaderChanged) {
 func (l *inferredLeader) leaderToWatch(s *core.NodeState) core.LeaderChanged {
 	// A stranded host withholds its renewals from the witness. Two such hosts would take each other
 	// for lost, and replace each other for ever.
-	if l.wasAlive && !s.Stranded && s.CanCatchUpFromWitness(s.Self.ID) {
+	if l.wasAlive && !s.Stranded && s.WitnessHasBacklog {
 		return l.leader
 	}
 	return s.Leader

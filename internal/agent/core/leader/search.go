@@ -138,5 +138,5 @@ func (s *leaderSearch) nextFollower() (nextID fsm.InstanceID, next *follower) {
 func (s *leaderSearch) canWinWith(id fsm.InstanceID, f *follower) bool {
 	isMajority := s.shared.VoterLog.Last.MajorityMatches(func(v fsm.InstanceID) bool { return v == id || v == s.shared.Self.ID })
 	hasEntries := s.shared.LogAtStart.LastCommand >= f.applied
-	return isMajority && (hasEntries || s.shared.CanCatchUpFromWitness(s.shared.Self.ID))
+	return isMajority && (hasEntries || s.shared.WitnessHasBacklog)
 }

@@ -106,7 +106,7 @@ func (m *Manager) groupsToOffer(groups []election.GroupState) (names []string) {
 // drained, for example. The result omits the groups that have caused an offer already.
 func (m *Manager) undeliveredGroups() (names []string) {
 	s := m.shared
-	if m.witness.offer.wasFollower || !s.CanCatchUpFromWitness(s.Self.ID) {
+	if m.witness.offer.wasFollower || !s.WitnessHasBacklog {
 		return nil
 	}
 	for _, g := range s.State.Document.Groups {
@@ -132,7 +132,7 @@ func failsHealthCheck(g election.GroupState) bool {
 func (m *Manager) couldTakeOver(id fsm.InstanceID) bool {
 	s := m.shared
 	peer := s.Peer(id)
-	lacksEntries := s.Leader.Self && peer.Applied < s.State.Index && !s.CanCatchUpFromWitness(id)
+	lacksEntries := s.Leader.Self && peer.Applied < s.State.Index && !s.WitnessHasBacklog
 	return peer.Health.VoterReady && !lacksEntries && s.ReachesMajority(s.Now, id)
 }
 
