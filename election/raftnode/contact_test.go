@@ -58,18 +58,18 @@ func TestLeaderSendsEveryHeartbeat(t *testing.T) {
 	}
 }
 
-// A legacyTransport behaves like a leader of release 004fe3d9: it sends a follower a real heartbeat
-// only every LegacyHeartbeatInterval, and reports success for the others.
-type legacyTransport struct {
+// A gappyTransport delivers a heartbeat to a follower only every ToleratedHeartbeatGap, and reports
+// success for the others.
+type gappyTransport struct {
 	voteTransport
 	lastSent *sync.Map // by follower: a time.Time
 }
 
-func (l legacyTransport) AppendEntries(
+func (l gappyTransport) AppendEntries(
 	id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
 ) error {
 	if last, ok := l.lastSent.Load(id); ok && raftentry.IsHeartbeat(args) &&
-		time.Since(last.(time.Time)) < protocol.LegacyHeartbeatInterval {
+		time.Since(last.(time.Time)) < protocol.ToleratedHeartbeatGap {
 		*resp = raft.AppendEntriesResponse{Term: args.Term, Success: true}
 		return nil
 	}
@@ -77,12 +77,11 @@ func (l legacyTransport) AppendEntries(
 	return l.voteTransport.AppendEntries(id, to, args, resp)
 }
 
-// Followers keep a leader of an earlier release, which sends lease renewals instead of most
-// heartbeats.
-func TestFollowersKeepLegacyLeader(t *testing.T) {
+// Followers keep a leader whose heartbeats are late, as long as its lease renewals arrive.
+func TestRenewalsCoverLateHeartbeats(t *testing.T) {
 	withLAN(t, 3, func(t *testing.T, l *lan) {
 		l.wrapTransports(func(_ *host, inner voteTransport) voteTransport {
-			return legacyTransport{inner, new(sync.Map)}
+			return gappyTransport{inner, new(sync.Map)}
 		})
 		l.form()
 		time.Sleep(time.Second)
@@ -96,7 +95,7 @@ func TestFollowersKeepLegacyLeader(t *testing.T) {
 }
 
 // Lease renewals can get through while Raft's connections fail. A leader that cannot commit is
-// replaced anyway, and a leader of this release steps down after the timeout of hashicorp/raft.
+// replaced anyway, and steps down after the timeout of hashicorp/raft.
 func TestRenewalsAloneDoNotKeepLeader(t *testing.T) {
 	withLAN(t, 3, func(t *testing.T, l *lan) {
 		l.form()

@@ -15,14 +15,14 @@ const (
 	// nodes of a cluster can have different leases.
 	MaxHeartbeatInterval = MaxRaftTimeout / 5
 
-	// LegacyHeartbeatInterval is the longest pause between two Raft messages from a leader of
-	// releases add7414 to 004fe3d9. Those leaders withhold heartbeats while lease renewals arrive.
-	LegacyHeartbeatInterval = 2 * time.Second
+	// ToleratedHeartbeatGap is the longest pause between two Raft messages from a leader that a
+	// follower tolerates while the lease renewals of that leader arrive. Such a pause occurs when
+	// TCP retransmits under packet loss.
+	ToleratedHeartbeatGap = 2 * time.Second
 
 	// LeaderContactWindow is how long after the last Raft message a follower still regards its
-	// leader as connected. It is the longest pause between heartbeats in any quorate release, plus
-	// 50% for delays.
-	LeaderContactWindow = max(MaxHeartbeatInterval, LegacyHeartbeatInterval) * 3 / 2
+	// leader as connected. It is the longest expected pause, plus 50% for delays.
+	LeaderContactWindow = max(MaxHeartbeatInterval, ToleratedHeartbeatGap) * 3 / 2
 
 	// DiskStall is how long a write may take before the disk counts as stalled. A leader then hands
 	// over the leadership.
