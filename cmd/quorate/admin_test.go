@@ -127,6 +127,7 @@ func (a *fakeAdmin) Restore(_ context.Context, s api.Snapshot, _ string) (api.Re
 
 func savedState() *fsm.State {
 	return &fsm.State{
+		Level:   fsm.Level,
 		Cluster: fsm.ClusterID{9},
 		Name:    "prod",
 		Index:   17,

@@ -203,7 +203,7 @@ func healthyStatus() nodestatus.Status {
 		GraceMS:       election.Millis(election.GraceWithBPFFence),
 		RenewMS:       83.333,
 		State:         "running",
-		FormatVersion: 1,
+		FormatVersion: fsm.Level,
 		Election:      "raft",
 		SingleOwner:   true,
 		Members: []nodestatus.MemberStatus{
@@ -216,7 +216,7 @@ func healthyStatus() nodestatus.Status {
 				Alive:            true,
 				Ready:            true,
 				Version:          "1.4.0",
-				MaxFormatVersion: 1,
+				MaxFormatVersion: fsm.Level,
 			},
 			{
 				Name:             "n2",
@@ -227,7 +227,7 @@ func healthyStatus() nodestatus.Status {
 				Alive:            true,
 				Ready:            true,
 				Version:          "1.4.0",
-				MaxFormatVersion: 1,
+				MaxFormatVersion: fsm.Level,
 			},
 			{
 				Name:             "n3",
@@ -238,7 +238,7 @@ func healthyStatus() nodestatus.Status {
 				Alive:            true,
 				Ready:            true,
 				Version:          "1.4.0",
-				MaxFormatVersion: 1,
+				MaxFormatVersion: fsm.Level,
 			},
 		},
 		VIPs: []nodestatus.VIPStatus{

@@ -83,7 +83,8 @@ func lostNodeWithMaxHold(t *testing.T, maxHold time.Duration, others ...fsm.Node
 	eventually.True(t, "Bootstrap succeeds", 0, func() bool {
 		return n.Bootstrap(t.Context(), []fsm.Node{self}) == nil
 	})
-	for _, c := range []fsm.Command{form, assign} {
+	raise := fsm.Command{Raise: &fsm.Raise{Level: fsm.Level}}
+	for _, c := range []fsm.Command{form, raise, assign} {
 		eventually.True(t, "Propose succeeds", 0, func() bool { return n.Propose(t.Context(), c) == nil })
 	}
 	cancel()

@@ -163,7 +163,9 @@ func TestMembers(t *testing.T) {
 	}
 	golden(t, "members-lost", dir, "members", "--socket", socket)
 	f.state.Members[2].Version = "1.3.2"
-	f.state.FormatVersion = 0
+	f.state.Members[0].MaxFormatVersion = fsm.Level + 1
+	f.state.Members[1].MaxFormatVersion = fsm.Level + 1
+	f.state.Members[2].MaxFormatVersion = fsm.Level
 	f.state.Members[2].Alive = true
 	golden(t, "members-upgrade", dir, "members", "--socket", socket)
 	golden(t, "status-upgrade", dir, "status", "--socket", socket)

@@ -241,7 +241,8 @@ func (l *lan) form() {
 	l.propose(h, fsm.Command{
 		Form: &fsm.Form{Cluster: instance(99), Name: "prod", Nodes: l.nodes(), Document: document()},
 	})
-	l.waitOnAll("the cluster is formed", func(h *host) bool { return h.State().Formed() })
+	l.propose(h, fsm.Command{Raise: &fsm.Raise{Level: fsm.Level}})
+	l.waitOnAll("the cluster is formed", func(h *host) bool { return h.State().Level == fsm.Level })
 }
 
 func (l *lan) propose(h *host, c fsm.Command) {

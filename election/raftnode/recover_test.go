@@ -24,6 +24,7 @@ func lostCluster(t *testing.T) (selves []fsm.Node, dirs []*DataDir, epoch uint64
 	nodes, selves, dirs, stops := realCluster(t, 0)
 	for _, c := range []fsm.Command{
 		{Form: &fsm.Form{Cluster: instance(9), Name: "prod", Nodes: selves, Document: document()}},
+		{Raise: &fsm.Raise{Level: fsm.Level}},
 		{Drain: &fsm.Drain{Node: selves[1].ID, Drained: true}},
 		{Assign: &fsm.Assign{Group: "web", Owner: selves[2].ID, Reason: fsm.ReasonFirstOwner}},
 	} {

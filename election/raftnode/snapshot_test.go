@@ -102,7 +102,7 @@ func (fl *fakeLeader) send(a *raft.AppendEntriesRequest) error {
 // snapshot sends a snapshot with the configuration of entry 1, and returns the response.
 func (fl *fakeLeader) snapshot(term, lastIndex, lastTerm uint64) raft.InstallSnapshotResponse {
 	fl.t.Helper()
-	state := must.Get((&fsm.State{Index: lastIndex, Term: lastTerm}).Encode())(fl.t)
+	state := must.Get((&fsm.State{Level: fsm.Level, Index: lastIndex, Term: lastTerm}).Encode())(fl.t)
 	data := bytes.NewReader(state)
 	var r raft.InstallSnapshotResponse
 	must.Do(fl.t, fl.InstallSnapshot(fl.to.local.id, raft.ServerAddress(fl.to.self.Address.String()),

@@ -18,7 +18,7 @@ import (
 func TestEventLogFormat(t *testing.T) {
 	log := eventLog{maxEntries: 10, wallTime: func() time.Time { return time.Unix(0, 0) }}
 	n2 := fsm.InstanceID{2}
-	state := &fsm.State{Index: 7, Nodes: map[fsm.InstanceID]fsm.Node{n2: {ID: n2, Name: "n2"}}}
+	state := &fsm.State{Level: fsm.Level, Index: 7, Nodes: map[fsm.InstanceID]fsm.Node{n2: {ID: n2, Name: "n2"}}}
 	log.add(100, core.Applied{State: state}, nil)
 	next := *state
 	next.Index = 8

@@ -13,6 +13,7 @@ func TestHealthEventsAreMergedInOrder(t *testing.T) {
 	failure := fsm.HealthChange{Node: n1, Checks: []string{"a", "b"}, More: 3, Failing: 5}
 	recovery := fsm.HealthChange{Node: n1, Checks: []string{"a"}, Pass: true, Failing: 4, Suppressed: 6}
 	st := &fsm.State{
+		Level:  fsm.Level,
 		Nodes:  map[fsm.InstanceID]fsm.Node{n1: {ID: n1, Name: "n1"}},
 		Events: []*fsm.Event{{Index: 3, Kind: fsm.EventDrain, Node: n1}},
 		HealthEvents: []fsm.HealthEvent{

@@ -16,6 +16,7 @@ func TestEventConversion(t *testing.T) {
 	n2 := fsm.InstanceID{2}
 	unknown := fsm.InstanceID{0xab}
 	st := &fsm.State{
+		Level:   fsm.Level,
 		Nodes:   map[fsm.InstanceID]fsm.Node{n1: {Name: "n1"}},
 		Retired: map[fsm.InstanceID]fsm.Node{n2: {Name: "n2", Address: netip.MustParseAddrPort("10.0.0.2:7950")}},
 	}

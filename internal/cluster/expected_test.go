@@ -14,6 +14,7 @@ func TestAwaitedSuccessors(t *testing.T) {
 	unlisted := fsm.Node{ID: fsm.InstanceID{2}, Name: "n2", Address: netip.MustParseAddrPort("10.0.0.2:7950")}
 	start := time.Unix(1e9, 0)
 	st := &fsm.State{
+		Level:     fsm.Level,
 		Retired:   map[fsm.InstanceID]fsm.Node{listed.ID: listed, unlisted.ID: unlisted},
 		Vacancies: map[fsm.InstanceID]time.Time{listed.ID: start, unlisted.ID: start},
 	}

@@ -23,7 +23,7 @@ type flapScene struct {
 
 func newFlapScene() *flapScene {
 	nodes := map[fsm.InstanceID]fsm.Node{flapN1: {ID: flapN1, Name: "n1"}, flapN2: {ID: flapN2, Name: "n2"}}
-	return &flapScene{State: fsm.State{Nodes: nodes}, now: time.Unix(1_700_000_000, 0), owner: flapN1}
+	return &flapScene{State: fsm.State{Level: fsm.Level, Nodes: nodes}, now: time.Unix(1_700_000_000, 0), owner: flapN1}
 }
 
 // assign gives the group to a node, which brings it up, the given number of seconds after the last event.

@@ -14,6 +14,7 @@ func TestCompletedMoves(t *testing.T) {
 	const epoch = 5
 	from, to := fsm.InstanceID{1}, fsm.InstanceID{2}
 	state := &fsm.State{
+		Level:   fsm.Level,
 		Cluster: fsm.ClusterID{9},
 		Index:   epoch,
 		Events: []*fsm.Event{

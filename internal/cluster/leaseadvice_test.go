@@ -31,7 +31,7 @@ func TestAdviseLease(t *testing.T) {
 		"one was a real outage":      {[]*fsm.Event{pause(time.Hour, time.Minute), long}, 250, nil},
 		"the lease was since raised": {[]*fsm.Event{short, long}, 2000, nil},
 	} {
-		if got := adviseLease(&fsm.State{Events: tt.events}, tt.leaseMS, now); !reflect.DeepEqual(got, tt.want) {
+		if got := adviseLease(&fsm.State{Level: fsm.Level, Events: tt.events}, tt.leaseMS, now); !reflect.DeepEqual(got, tt.want) {
 			t.Errorf("%s: adviseLease() = %+v, want %+v", name, got, tt.want)
 		}
 	}

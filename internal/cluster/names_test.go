@@ -9,6 +9,7 @@ import (
 
 func TestUnknownNames(t *testing.T) {
 	st := &fsm.State{
+		Level:   fsm.Level,
 		Nodes:   map[fsm.InstanceID]fsm.Node{{1}: {Name: "n1"}, {2}: {Name: "lb2.example.com"}},
 		Retired: map[fsm.InstanceID]fsm.Node{{3}: {Name: "n3"}},
 		Document: fsm.Document{Groups: []fsm.Group{

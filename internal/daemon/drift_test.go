@@ -26,7 +26,7 @@ func TestDriftFollowsAppliedFile(t *testing.T) {
 		must.Do(t, os.WriteFile(path, []byte(text), 0o600))
 		return text, doc
 	}
-	st := &fsm.State{Cluster: fsm.ClusterID{1}}
+	st := &fsm.State{Level: fsm.Level, Cluster: fsm.ClusterID{1}}
 	commit := func(doc fsm.Document) {
 		doc.Revision = st.Document.Revision + 1
 		st.Document = doc

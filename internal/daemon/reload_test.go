@@ -128,7 +128,7 @@ func TestFileComparedOncePerRevision(t *testing.T) {
 		{[]fsm.Group{db, web}, ""}, // another file was applied after this one
 	} {
 		have := fsm.Document{Revision: uint64(i + 1), Groups: step.cluster}
-		st := &fsm.State{Cluster: fsm.ClusterID{1}, Document: have}
+		st := &fsm.State{Level: fsm.Level, Cluster: fsm.ClusterID{1}, Document: have}
 		result, _ := m.compare(st)
 		first := diagnose.DescribeUnappliedFile(result)
 		if (first == "") != (step.want == "") || !strings.Contains(first, step.want) {

@@ -36,7 +36,7 @@ type fakeNode struct {
 
 func newFakeNode() *fakeNode {
 	return &fakeNode{
-		state: &fsm.State{Index: 40, Events: []*fsm.Event{
+		state: &fsm.State{Level: fsm.Level, Index: 40, Events: []*fsm.Event{
 			{
 				Index:   11,
 				Kind:    fsm.EventOwnerChanged,

@@ -12,6 +12,7 @@ func TestPlannerNoticesChanges(t *testing.T) {
 	a, b := fsm.InstanceID{1}, fsm.InstanceID{2}
 	state := func(drained bool) *fsm.State {
 		return &fsm.State{
+			Level: fsm.Level,
 			Nodes: map[fsm.InstanceID]fsm.Node{
 				a: {ID: a, Name: "a", Role: fsm.Member},
 				b: {ID: b, Name: "b", Role: fsm.Member},

@@ -37,7 +37,7 @@ func examineEdited(t *testing.T, active, edited string) (found []doctor.Finding,
 		"key_file: " + dir + "/key\ndata_dir: " + dir + "\n"
 	must.Do(t, os.WriteFile(file, []byte(head+edited), 0o600))
 	cfg := must.Get(config.Parse(file, []byte(head+active)))(t)
-	state := &fsm.State{Name: "prod", Document: cfg.Document}
+	state := &fsm.State{Level: fsm.Level, Name: "prod", Document: cfg.Document}
 	cfg.Document = fsm.Document{}
 	h.Run(t, func() (err error) {
 		found = ExamineRunning(cfg, state).Findings

@@ -18,7 +18,7 @@ func TestGroupMatchesDocument(t *testing.T) {
 		for _, i := range rng.Perm(names)[:rng.IntN(names+1)] {
 			doc.Groups = append(doc.Groups, fsm.Group{Name: fmt.Sprint("g", i), Interface: fmt.Sprint("eth", rng.Int())})
 		}
-		s.SetState(&fsm.State{Document: doc})
+		s.SetState(&fsm.State{Level: fsm.Level, Document: doc})
 		for i := range names {
 			name := fmt.Sprint("g", i)
 			want, exists := doc.Group(name)

@@ -136,6 +136,7 @@ func TestNoSecrets(t *testing.T) {
 	}
 
 	state := &fsm.State{
+		Level:     fsm.Level,
 		Cluster:   fsm.ClusterID{1},
 		Index:     7,
 		Document:  clone(t, cfg.Document),
@@ -218,7 +219,7 @@ func TestNoSecrets(t *testing.T) {
 }
 
 func clone(t *testing.T, d fsm.Document) fsm.Document {
-	b, err := (&fsm.State{Document: d}).Encode()
+	b, err := (&fsm.State{Level: fsm.Level, Document: d}).Encode()
 	must.Do(t, err)
 	s, err := fsm.DecodeState(b)
 	must.Do(t, err)

@@ -27,7 +27,7 @@ func version(t *testing.T, n int) fsm.Document {
 // cluster returns the state of a cluster that has applied the given versions in order. A negative
 // version is a revision that is no longer retained.
 func cluster(t *testing.T, versions ...int) *fsm.State {
-	st := &fsm.State{Cluster: fsm.ClusterID{1}}
+	st := &fsm.State{Level: fsm.Level, Cluster: fsm.ClusterID{1}}
 	for i, n := range versions {
 		st.Document = version(t, max(n, -n))
 		st.Document.Revision = uint64(i + 1)

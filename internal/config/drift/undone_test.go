@@ -50,7 +50,7 @@ func edited(t *testing.T, names string) fsm.Document {
 // clusterAfter returns the state of a cluster that formed with originalFile and then applied the
 // edited versions, and the baseline of a file that last matched the first revision.
 func clusterAfter(t *testing.T, versions ...string) (*fsm.State, Baseline) {
-	st := &fsm.State{Cluster: fsm.ClusterID{1}}
+	st := &fsm.State{Level: fsm.Level, Cluster: fsm.ClusterID{1}}
 	for i, names := range append([]string{""}, versions...) {
 		st.Document = edited(t, names)
 		st.Document.Revision = uint64(i + 1)

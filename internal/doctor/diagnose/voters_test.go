@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/nodestatus"
 )
@@ -202,7 +203,7 @@ func TestFaultToleranceHoldsForAnyFailure(t *testing.T) {
 func TestSingleVoterByPriority(t *testing.T) {
 	for priority, members := range map[string]int{"low": 2, "none": 7} {
 		s := nodestatus.Status{
-			Node: "2", ClusterID: "c", Ready: true, FormatVersion: 9, Members: voters(members), ConfiguredNodes: members,
+			Node: "2", ClusterID: "c", Ready: true, FormatVersion: fsm.Level, Members: voters(members), ConfiguredNodes: members,
 		}
 		for i := 1; i < members; i++ {
 			s.Members[i].Voter = false

@@ -245,6 +245,7 @@ func TestMemoryUsage(t *testing.T) {
 func TestRefusedSnapshot(t *testing.T) {
 	f := newFollower()
 	large := must.Get((&fsm.State{
+		Level:    fsm.Level,
 		Cluster:  fsm.ClusterID{1},
 		Document: fsm.Document{Groups: []fsm.Group{{Name: strings.Repeat("x", maxStateSize)}}},
 	}).Encode())(t)

@@ -275,6 +275,7 @@ func TestLongNames(t *testing.T) {
 	defer stopWitness()
 	v := newHostileCluster(t, w.Token(), 0)
 	b, err := (&fsm.State{
+		Level:   fsm.Level,
 		Cluster: v.id,
 		Index:   9,
 		Term:    1,

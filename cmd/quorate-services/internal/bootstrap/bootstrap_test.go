@@ -423,7 +423,7 @@ func TestLongNodeNames(t *testing.T) {
 }
 
 func TestCheckRename(t *testing.T) {
-	st := &fsm.State{Nodes: map[fsm.InstanceID]fsm.Node{{1}: {Name: "host1"}, {2}: {Name: "host2"}}}
+	st := &fsm.State{Level: fsm.Level, Nodes: map[fsm.InstanceID]fsm.Node{{1}: {Name: "host1"}, {2}: {Name: "host2"}}}
 	st.Document = must.Get(config.ParseDocument("groups", []byte(`vips:
   a: {addresses: [10.0.0.200/24], priority: {host1: 0}}
   b: {addresses: [10.0.0.201/24], priority: {host2: 0}}`)))(t)

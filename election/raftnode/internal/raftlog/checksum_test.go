@@ -123,7 +123,7 @@ func dirWithCorruptEntry(t *testing.T, index uint64) *testDir {
 	d := newDir(t)
 	s := reopen(t, d)
 	must.Do(t, s.Log.StoreLogs([]*raft.Log{raftlogtest.Members(1, 1, "abc"), raftlogtest.Command(1, 2), raftlogtest.Command(1, 3)}))
-	takeSnapshot(t, s, 1, 2, 1, "abc", &fsm.State{Index: 2, Term: 1})
+	takeSnapshot(t, s, 1, 2, 1, "abc", &fsm.State{Level: fsm.Level, Index: 2, Term: 1})
 	raftlogtest.Corrupt(t, s.Log.LogStore, index)
 	must.Do(t, s.Close())
 	return d

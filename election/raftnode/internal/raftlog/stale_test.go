@@ -33,7 +33,7 @@ func TestStaleEntriesAtStartup(t *testing.T) {
 			s := reopen(t, d)
 			all := slices.Concat(tt.stale, tt.valid)
 			must.Do(t, s.Log.LogStore.StoreLogs(all)) // without checksums
-			state := &fsm.State{Index: snapshotIndex, Term: snapshotTerm}
+			state := &fsm.State{Level: fsm.Level, Index: snapshotIndex, Term: snapshotTerm}
 			takeSnapshot(t, s, snapshotTerm, snapshotIndex, 1, "abc", state)
 			must.Do(t, s.Close())
 
@@ -64,7 +64,7 @@ func TestCorruptSnapshotTermDiscardsNothing(t *testing.T) {
 	d := newDir(t)
 	s := reopen(t, d)
 	must.Do(t, s.Log.StoreLogs(raftlogtest.Commands(snapshotTerm, 1, snapshotIndex+2)))
-	takeSnapshot(t, s, snapshotTerm^1, snapshotIndex, 1, "abc", &fsm.State{Index: snapshotIndex, Term: snapshotTerm})
+	takeSnapshot(t, s, snapshotTerm^1, snapshotIndex, 1, "abc", &fsm.State{Level: fsm.Level, Index: snapshotIndex, Term: snapshotTerm})
 	must.Do(t, s.Close())
 	if _, err := openAsDaemon(d); err == nil || !strings.Contains(err.Error(), "is corrupt") {
 		t.Errorf("Open() with a wrong term in the snapshot's metadata = %v, want it to report corruption", err)

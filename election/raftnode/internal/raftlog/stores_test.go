@@ -47,7 +47,7 @@ func TestStoresLoadExistingState(t *testing.T) {
 		}},
 		{"compacted", func(t *testing.T, s *Stores) error {
 			err := s.Log.StoreLogs([]*raft.Log{raftlogtest.Members(1, 1, "abc"), raftlogtest.Command(2, 2), raftlogtest.Noop(3, 3), raftlogtest.Noop(3, 4)})
-			takeSnapshot(t, s, 3, 3, 1, "abc", &fsm.State{Index: 2, Term: 2})
+			takeSnapshot(t, s, 3, 3, 1, "abc", &fsm.State{Level: fsm.Level, Index: 2, Term: 2})
 			return errors.Join(err, s.Log.DeleteRange(1, 3))
 		}, want{
 			election.VoterLog{Last: raftlogtest.VoterSet(3, 1, "abc"), LastCommitted: true},
@@ -57,7 +57,7 @@ func TestStoresLoadExistingState(t *testing.T) {
 		}},
 		{"compacted, with a change after the snapshot", func(t *testing.T, s *Stores) error {
 			err := s.Log.StoreLogs([]*raft.Log{raftlogtest.Members(1, 1, "abc"), raftlogtest.Command(2, 2), raftlogtest.Noop(3, 3)})
-			takeSnapshot(t, s, 3, 3, 1, "abc", &fsm.State{Index: 2, Term: 2})
+			takeSnapshot(t, s, 3, 3, 1, "abc", &fsm.State{Level: fsm.Level, Index: 2, Term: 2})
 			return errors.Join(err, s.Log.DeleteRange(1, 3),
 				s.Log.StoreLogs([]*raft.Log{raftlogtest.Members(3, 4, "abcd"), raftlogtest.Command(4, 5)}))
 		}, want{
@@ -69,7 +69,7 @@ func TestStoresLoadExistingState(t *testing.T) {
 		{"the leader's snapshot over a diverged log", func(t *testing.T, s *Stores) error {
 			err := s.Log.StoreLogs([]*raft.Log{raftlogtest.Members(1, 1, "abcd"), raftlogtest.Command(1, 2), raftlogtest.Command(2, 3),
 				raftlogtest.Members(2, 4, "abc"), raftlogtest.Command(2, 5)})
-			takeSnapshot(t, s, 3, 3, 1, "abcd", &fsm.State{Index: 3, Term: 3})
+			takeSnapshot(t, s, 3, 3, 1, "abcd", &fsm.State{Level: fsm.Level, Index: 3, Term: 3})
 			return err
 		}, want{
 			election.VoterLog{Last: raftlogtest.VoterSet(3, 1, "abcd"), LastCommitted: true},
@@ -172,8 +172,8 @@ func TestDamagedSnapshot(t *testing.T) {
 			for i := tt.first; i <= tt.last && i > 0; i++ {
 				must.Do(t, s.Log.StoreLog(raftlogtest.Command(2, i)))
 			}
-			takeSnapshot(t, s, 2, 10, 1, "abc", &fsm.State{Index: 10, Term: 2})
-			takeSnapshot(t, s, 2, 20, 1, "abc", &fsm.State{Index: 20, Term: 2})
+			takeSnapshot(t, s, 2, 10, 1, "abc", &fsm.State{Level: fsm.Level, Index: 10, Term: 2})
+			takeSnapshot(t, s, 2, 20, 1, "abc", &fsm.State{Level: fsm.Level, Index: 20, Term: 2})
 			list, err := s.Snapshots.List()
 			if err != nil || len(list) != 2 || list[0].Index != 20 {
 				t.Fatalf("List() = %v, %v; want 2 snapshots, the newest at index 20", list, err)

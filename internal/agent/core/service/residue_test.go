@@ -124,7 +124,7 @@ func TestFindResiduesWithoutCurrentRecord(t *testing.T) {
 		{name: "an owner with an older record", owners: []fsm.InstanceID{other, self}, lastKnown: 25, recordIndex: 15,
 			want: true},
 	} {
-		st := &fsm.State{Document: fsm.Document{Groups: []fsm.Group{{Name: "web"}}}}
+		st := &fsm.State{Level: fsm.Level, Document: fsm.Document{Groups: []fsm.Group{{Name: "web"}}}}
 		var current fsm.Assignment
 		for _, owner := range tt.owners {
 			e := fsm.Event{Index: current.Epoch + 10, Kind: fsm.EventOwnerChanged, Group: "web", From: current.Owner, To: owner}
