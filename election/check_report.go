@@ -9,8 +9,8 @@ type CheckReport struct {
 	Subject CheckSet
 	// OtherRole is true unless all health checks that select a role are known to pass.
 	OtherRole bool
-	// Pending is true if the sender counts a health check as failing only because it has no result yet.
-	// Releases up to and including 652d8874 ignore it.
+	// Pending is true if the sender counts a health check as failing only because it has no result
+	// yet.
 	Pending bool
 }
 

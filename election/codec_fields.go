@@ -29,9 +29,9 @@ func (w *wireCodec) renewal(r *Renewal) {
 	codeList(w, 1, MaxAdvertSources, &r.Sources, (*wireCodec).source)
 }
 
-// renewalTrailer encodes or decodes the optional fields that later versions added. Versions that do
-// not know a field ignore it. Only format version 0 rejects trailing bytes, so nodes at that
-// version are sent none of these fields.
+// renewalTrailer encodes or decodes the optional fields at the end of a renewal. A decoder ignores
+// those that it does not know. Any of them may be missing: builds up to 2c249059 omit them while
+// they form a cluster or replay a log, and the hosts of a shared witness may run any build.
 func (w *wireCodec) renewalTrailer(r *Renewal) {
 	hasOthers := r.Others.Say != 0 // always true at the versions that have Links or a SyncTime
 	hasReaches := hasOthers || len(r.Reaches) > 0
@@ -137,11 +137,11 @@ func (w *wireCodec) groupWithoutSince(g *GroupState) {
 	}
 }
 
-// The flags in a group's phase byte. A release that predates a flag rejects a datagram in which the
-// flag is set.
+// The flags in a group's phase byte. A decoder rejects a flag that it does not know, so a new one
+// needs a new format version.
 const (
-	keepsConnectionsBit = 0x80 // GroupState.KeepsConnections; from format version 7
-	extendedBit         = 0x40 // the fields from GroupState.Service on are present; from format version 8
+	keepsConnectionsBit = 0x80 // GroupState.KeepsConnections
+	extendedBit         = 0x40 // the fields from GroupState.Service on are present
 )
 
 // groupPhase encodes or decodes the byte that holds g.Phase and the flags. It returns the value of

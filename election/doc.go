@@ -91,7 +91,7 @@
 //   - peerlink carries TLS streams and RPCs.
 //
 // They implement quorate's own wire and disk formats, and are not general-purpose libraries. The
-// subpackage durable exists for quorate's own use, and is public only for compatibility.
+// subpackage durable exists for quorate's own use.
 //
 // docs/maintainers/lease.md specifies the protocol. Each safety rule in it is one small function,
 // marked with a quorate:rule directive.

@@ -102,13 +102,13 @@ func (h Hello) isSuperseded(all []Hello) bool {
 func mustYield(own, other fsm.ClusterID, replies []Hello) bool {
 	a := representativeHello(own, replies)
 	b := representativeHello(other, replies)
-	// Older releases neither report nor compare whether a cluster is able to serve a group
-	// (ClusterConflictState.Serves). If either cluster has a node of such a release, skip that
-	// comparison so that both clusters pick the same winner.
-	legacy := slices.ContainsFunc(replies, func(h Hello) bool {
+	// A node that omits Hello.Stance does not say whether its cluster is able to serve a group. If
+	// either cluster has such a node, skip that comparison so that both clusters pick the same
+	// winner.
+	lacksStance := slices.ContainsFunc(replies, func(h Hello) bool {
 		return h.Stance == nil && (h.ClusterID == own || h.ClusterID == other)
 	})
-	if !legacy && a.Stance.Serves != b.Stance.Serves {
+	if !lacksStance && a.Stance.Serves != b.Stance.Serves {
 		return b.Stance.Serves
 	}
 	// Only `quorate recover` moves a node to another cluster with the same data directory. The

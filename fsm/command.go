@@ -19,9 +19,8 @@ type Command struct {
 	Lead    *Lead    `json:",omitempty"`
 	Report  *Report  `json:",omitempty"`
 	// Raises the cluster's format version. A node that does not support the new version stops.
-	Raise *Raise `json:",omitempty"`
-	LetGo *LetGo `json:",omitempty"` // requires format version 4
-	// Requires format version 8.
+	Raise           *Raise           `json:",omitempty"`
+	LetGo           *LetGo           `json:",omitempty"`
 	SetVotePriority *SetVotePriority `json:",omitempty"`
 	// Proposer's wall clock, used for the history and for Assignment.Rank.
 	At time.Time `json:",omitzero"`
@@ -49,8 +48,7 @@ type Assign struct {
 	// Detected and Elected record how long the decision took, for the history. See FailoverPhases.
 	Detected time.Duration `json:",omitempty"`
 	Elected  time.Duration `json:",omitempty"`
-	// StartUnknown means that the proposer does not know when the group went down. It requires
-	// format version 7 (see Level).
+	// StartUnknown means that the proposer does not know when the group went down.
 	StartUnknown bool `json:",omitempty"`
 }
 
@@ -84,13 +82,11 @@ type Retire struct {
 	// If Running is set, the node's host might still be powered on. The command is then rejected
 	// if, at the time it is applied, the node might be serving a VIP without a confirmed lease
 	// (QuorumLossHold), because the cluster does not wait for a removed node to release its VIPs.
-	// The field requires format version 5 (see Level); below that, only the proposer makes this
-	// check.
 	Running bool `json:",omitempty"`
 	// If KeepDrain is set and the node is drained, the next node that replaces it (Node.Replaces)
-	// joins drained. The field requires format version 8.
+	// joins drained.
 	KeepDrain bool `json:",omitempty"`
-	// AwaitSuccessor adds the node to State.Vacancies. The field requires format version 8.
+	// AwaitSuccessor adds the node to State.Vacancies.
 	AwaitSuccessor bool `json:",omitempty"`
 }
 

@@ -28,8 +28,8 @@ const (
 	EventRemoved                 // a node was removed
 	EventLeader                  // a node became the leader of a new term
 	EventOwnerResumed            // an owner resumed serving its group after an interruption
-	EventHookFailed              // a hook of a group failed on a node; requires format version 7
-	EventHookSucceeded           // that hook has succeeded since; requires format version 7
+	EventHookFailed              // a hook of a group failed on a node
+	EventHookSucceeded           // that hook has succeeded since
 	EventUnhealthy               // health checks began to fail on a node; see HealthEvent
 	EventHealthy                 // health checks pass again on a node; see HealthEvent
 )
@@ -70,23 +70,22 @@ type Event struct {
 	// For EventOwnerResumed it is the whole outage. It is zero if unknown.
 	Before time.Duration `json:",omitzero"`
 	// StartUnknown means that the group may have gone down earlier than Before and Phases indicate,
-	// for example while no node was running. It requires format version 7 (see Level).
+	// for example while no node was running.
 	StartUnknown bool `json:",omitzero"`
 	// For EventOwnerResumed (an owner resumed serving its group), why it had stopped. For
 	// EventOwnerChanged (the owner changed), which health checks failed on the previous owner. For
 	// EventHookFailed, the hook's error.
 	Why string `json:",omitzero"`
 	// Cause says why the lease of the previous owner expired, or for EventOwnerResumed that of the
-	// owner. It requires format version 7 (see Level).
+	// owner.
 	Cause LapseCause `json:",omitzero"`
-	// Released is the previous owner's own reason, if it had stopped serving the group before the change. It
-	// requires format version 11.
+	// Released is the previous owner's own reason, if it had stopped serving the group before the
+	// change.
 	Released string `json:",omitzero"`
-	// Hook names the hook of a hook event; empty stands for the active hook. It requires format
-	// version 8.
+	// Hook names the hook of a hook event; empty stands for the active hook.
 	Hook string `json:",omitzero"`
-	// StopOutcome says how the new owner's wait for the previous owner's service ended, if the group
-	// has a before_active hook. It requires format version 8.
+	// StopOutcome says how the new owner's wait for the previous owner's service ended, if the
+	// group has a before_active hook.
 	StopOutcome StopOutcome `json:",omitzero"`
 }
 
@@ -103,8 +102,8 @@ type FailoverPhases struct {
 	Committed time.Duration `json:",omitzero"` // until the assignment was committed
 	// From the commit of the assignment until the new owner was allowed to hold the group.
 	Waited time.Duration `json:",omitzero"`
-	// With a before_active hook: how long the new owner then waited for the service to stop on other
-	// nodes, and after that for the hook to succeed. Both require format version 8.
+	// With a before_active hook: how long the new owner then waited for the service to stop on
+	// other nodes, and after that for the hook to succeed.
 	Stopped time.Duration `json:",omitzero"`
 	Started time.Duration `json:",omitzero"`
 	// Time spent adding the VIPs to the new owner's interfaces.
@@ -194,19 +193,19 @@ type Report struct {
 	Reopened []OwnerInterruption `json:",omitempty"` // reported by the owner
 	// Reported by the leader that proposed the change of owner.
 	Committed []CommitTiming `json:",omitempty"`
-	// Reported by the previous owner; requires format version 6 (see Level).
+	// Reported by the previous owner.
 	Failed []CheckFailure `json:",omitempty"`
-	// Reported by the previous owner when it returns; requires format version 7.
+	// Reported by the previous owner when it returns.
 	Lapsed []LeaseLapse `json:",omitempty"`
-	// Reported by the owner; requires format version 7.
+	// Reported by the owner.
 	Hooks []HookResult `json:",omitempty"`
-	// Reported by the node that ran the hooks; requires format version 8.
+	// Reported by the node that ran the hooks.
 	NodeHooks []NodeHookResult `json:",omitempty"`
-	// Reported by the node that ran the health checks; requires format version 8.
+	// Reported by the node that ran the health checks.
 	HealthChanges []HealthChange `json:",omitempty"`
-	// Reported by the previous owner; requires format version 11.
+	// Reported by the previous owner.
 	Released []OwnerRelease `json:",omitempty"`
-	// Reported by the leader; requires format version 11.
+	// Reported by the leader.
 	FullWeights *FullWeights `json:",omitempty"`
 }
 
@@ -230,12 +229,12 @@ type TakeoverTiming struct {
 	Epoch                    uint64
 	Waited, Bound, Announced time.Duration // see FailoverPhases
 	// Outage is the time from when any node was last known to serve the group until the first
-	// announcement. If the new owner cannot tell, it sets StartUnknown, and Outage is the part that it
-	// has measured, or zero. Both require format version 8.
+	// announcement. If the new owner cannot tell, it sets StartUnknown, and Outage is the part that
+	// it has measured, or zero.
 	Outage       time.Duration `json:",omitempty"`
 	StartUnknown bool          `json:",omitempty"`
-	// The remaining fields are set for a group with a before_active hook, and require format version
-	// 8. See FailoverPhases and Event.
+	// The remaining fields are set for a group with a before_active hook. See FailoverPhases and
+	// Event.
 	Stopped, Started time.Duration `json:",omitempty"`
 	StopOutcome      StopOutcome   `json:",omitempty"`
 }
@@ -247,7 +246,7 @@ type OwnerInterruption struct {
 	Epoch uint64
 	Dark  time.Duration // how long the group was down; zero if unknown
 	Why   string        // why the group was released
-	Cause LapseCause    `json:",omitzero"` // why the lease expired; requires format version 7
+	Cause LapseCause    `json:",omitzero"` // why the lease expired
 }
 
 // CommitTiming records how long a change of owner took to commit.

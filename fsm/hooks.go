@@ -16,16 +16,15 @@ type Hooks struct {
 	Active, Backup, Fault []string `secret:"arguments"`
 	// Time after which the command and its children are killed; 10 ms to 1 h if any hook is set.
 	Timeout time.Duration
-	// How often a failed Active command is retried; 0 to 10000. It requires format version 7.
+	// How often a failed Active command is retried; 0 to 10000.
 	Retries int `json:",omitempty"`
 	// BeforeActive must succeed on a new owner before the VIPs come up there. It starts after the
-	// Backup or Fault command has finished on the previous owner. It requires format version 8.
+	// Backup or Fault command has finished on the previous owner.
 	BeforeActive []string `json:",omitempty" secret:"arguments"`
-	// Rerun says when the commands run again without a change of state. It requires format version
-	// 8.
+	// Rerun says when the commands run again without a change of state.
 	Rerun RerunPolicy `json:",omitempty"`
-	// Stop runs once when a member's daemon stops, after all other commands, whether or not the member
-	// held the group. It requires format version 11.
+	// Stop runs once when a member's daemon stops, after all other commands, whether or not the
+	// member held the group.
 	Stop []string `json:",omitempty" secret:"arguments"`
 }
 

@@ -22,8 +22,7 @@ type AddressSpec struct {
 	Label         string
 	NoPrefixRoute bool // do not add a route for the VIP's subnet
 	Unadvertised  bool // omit the VIP from VRRP adverts, hiding it from external routers
-	// Permanent installs the VIP without a lifetime and, for IPv6, as a preferred address. It
-	// requires cluster format version 8.
+	// Permanent installs the VIP without a lifetime and, for IPv6, as a preferred address.
 	Permanent bool `json:",omitempty"`
 }
 

@@ -78,8 +78,8 @@ func (d Document) Parts() []string {
 	return slices.DeleteFunc(parts, func(name string) bool { return name == "" })
 }
 
-// checkParts validates the names of the configuration's parts. It rejects named parts below format
-// version 5, where some nodes might not support them.
+// checkParts validates the names of the configuration's parts. A log below the level of
+// gateConfigParts has no named parts.
 func (s *State) checkParts(d Document) error {
 	for _, part := range append(d.Parts(), d.Part) {
 		switch {

@@ -87,11 +87,10 @@ type Check struct {
 	Weight int
 
 	// SelectsRole marks a health check that is expected to fail on standby nodes, such as a test
-	// for the primary of a database. See RequiresRole for its effect on placement. It requires
-	// cluster format version 7 (see Level), and together with a Weight version 11.
+	// for the primary of a database. See RequiresRole for its effect on placement.
 	SelectsRole bool `json:",omitempty"`
 	// OwnerOnly makes the health check run only on the node that holds the group, for a service
-	// that the active hook starts. It requires cluster format version 7.
+	// that the active hook starts.
 	OwnerOnly bool `json:",omitempty"`
 	// StartPeriod is how long an OwnerOnly health check may fail after a takeover, until it first
 	// passes. It ranges from 1 s to 1 h, and is zero for any other health check.
@@ -114,7 +113,7 @@ type CommandCheck struct {
 	Argv []string `secret:"arguments"`
 	User string   // user to run as; defaults to the daemon's user
 	// KeepChildren lets the program's background processes continue after it has exited. They are
-	// still killed at the timeout. It requires cluster format version 8.
+	// still killed at the timeout.
 	KeepChildren bool `json:",omitempty"`
 }
 

@@ -29,12 +29,11 @@ type State struct {
 	// Drained holds the nodes that are excluded from owning groups.
 	Drained map[InstanceID]bool `json:",omitempty"`
 	// PendingDrains holds the removed nodes whose drain passes to the next node that replaces them.
-	// Requires format version 8.
 	PendingDrains map[InstanceID]bool `json:",omitempty"`
-	// Vacancies holds the removed nodes in whose place no node has joined yet (Retire.AwaitSuccessor),
-	// with the leader's wall clock at the removal. Requires format version 8.
+	// Vacancies holds the removed nodes in whose place no node has joined yet
+	// (Retire.AwaitSuccessor), with the leader's wall clock at the removal.
 	Vacancies map[InstanceID]time.Time `json:",omitempty"`
-	// VotePriorities holds the priorities other than VoteNormal. Requires format version 8.
+	// VotePriorities holds the priorities other than VoteNormal.
 	VotePriorities map[InstanceID]VotePriority `json:",omitempty"`
 	// Retired holds the last record of each removed node. These instances can never rejoin. Their
 	// addresses are kept so that they can be notified of their removal.
@@ -45,19 +44,15 @@ type State struct {
 	Assignments map[string]Assignment // keyed by group name; absent if the group never had an owner
 	Events      []*Event              // the history, oldest first; at most HistoryLength
 	// The failures and recoveries of health checks, oldest first; at most HealthHistoryLength.
-	// Requires format version 8.
 	HealthEvents []HealthEvent `json:",omitempty"`
-	// HeldOn lists the VIPs that former owners might still serve without a confirmed lease. It
-	// requires format version 4.
+	// HeldOn lists the VIPs that former owners might still serve without a confirmed lease.
 	HeldOn []UnconfirmedHold `json:",omitempty"`
-	// The failures of active hooks, by group; read them with HookFailure. Requires format version
-	// 7.
+	// The failures of active hooks, by group; read them with HookFailure.
 	HookFailures map[string]HookResult `json:",omitempty"`
-	// The failures of backup and fault hooks; read them with StopHookFailures. Requires format
-	// version 8.
+	// The failures of backup and fault hooks; read them with StopHookFailures.
 	StopFailures []NodeHookResult `json:",omitempty"`
-	// HadFullWeights holds the groups whose weighted health checks and tracked interfaces have passed on all
-	// possible owners at once since they were last changed. Requires format version 11.
+	// HadFullWeights holds the groups whose weighted health checks and tracked interfaces have
+	// passed on all possible owners at once since they were last changed.
 	HadFullWeights map[string]bool `json:",omitempty"`
 }
 

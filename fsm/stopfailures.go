@@ -32,8 +32,8 @@ func (s *State) StopHookFailures(group string) (failures []NodeHookResult) {
 }
 
 // UnrecordedHookResults returns those of a node's latest hook results that Report.NodeHooks must
-// carry to bring the record up to date, as far as they fit into one Report. It returns none below
-// format version 8.
+// carry to bring the record up to date, as far as they fit into one Report. It returns none if the
+// state's format version cannot store them.
 func (s *State) UnrecordedHookResults(results []NodeHookResult) (unrecorded []NodeHookResult) {
 	if !gateStopFailures.In(s.Level) {
 		return nil

@@ -83,8 +83,7 @@ type Node struct {
 type Document struct {
 	// Revision numbers the configurations, starting at 1. Zero means that there is none yet.
 	Revision uint64
-	// Part names the separately maintained part of the configuration that this revision changed. It
-	// requires cluster format version 5 (see Level).
+	// Part names the separately maintained part of the configuration that this revision changed.
 	Part string `json:",omitempty"`
 	// MaxHold is the maximum lease bound (lease plus grace period) that a voter confirms for any
 	// node, so that one misconfigured node cannot block a group for long. A new revision cannot
@@ -117,7 +116,7 @@ func (d Document) Addrs() (out []netip.Addr) {
 type Group struct {
 	Name string
 	// Named part of the configuration that contains the group; parts are replaced independently of
-	// each other (see Document). It requires format version 5 (see Level).
+	// each other (see Document).
 	Part string `json:",omitempty"`
 	// At least one VIP; groups may share only link-local addresses, on different interfaces.
 	Addresses []netip.Prefix
@@ -153,11 +152,11 @@ type Group struct {
 	// KeepFor is the configuration key keep_connections. It is how long established TCP connections
 	// continue on the previous owner after a planned move, relayed by the new owner. Zero disables
 	// relaying. It cannot be combined with KeepConnections.
-	KeepFor time.Duration `json:",omitempty"` // requires format version 6 (see Level)
+	KeepFor time.Duration `json:",omitempty"`
 	// KeepOnFailover is the configuration key keep_connections_on_failover. It is how long a new
 	// owner withholds the resets for the connections of an owner that was lost. If that node
 	// returns, its connections continue as after a planned move, so KeepFor must be set too.
-	KeepOnFailover time.Duration `json:",omitempty"` // requires format version 7
+	KeepOnFailover time.Duration `json:",omitempty"`
 
 	Checks          []string           `json:",omitempty"` // names of entries in Document.Checks
 	TrackInterfaces []TrackedInterface `json:",omitempty"`
@@ -285,7 +284,7 @@ const (
 	ReasonNoHealthyNode  // no node passes the health checks, so the group has no owner
 	ReasonCheckRecovered // a node passes the group's health checks again
 	ReasonNoLAN          // the owner cannot reach the group's LAN
-	ReasonStartFailed    // the owner's before_active hook failed; requires format version 8
+	ReasonStartFailed    // the owner's before_active hook failed
 )
 
 // String returns the reason as it appears in logs and JSON output.

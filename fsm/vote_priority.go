@@ -13,17 +13,16 @@ const (
 	// free.
 	VoteHigh VotePriority = "high"
 	// VoteLow marks a node that may be shut down soon. It votes only if the cluster would otherwise
-	// have fewer than three voters. From format version 10, it also gives up its vote if the voters of
-	// a higher priority are no majority, provided that a member of such a priority is ready.
+	// have fewer than three voters. It also gives up its vote if the voters of a higher priority
+	// are no majority, provided that a member of such a priority is ready.
 	VoteLow VotePriority = "low"
 	// VoteNone marks a node that is about to leave. It gives up its vote however few voters remain,
-	// provided that a member of another priority is ready, and gets no new one. It requires
-	// format version 9.
+	// provided that a member of another priority is ready, and gets no new one.
 	VoteNone VotePriority = "none"
 )
 
 // SetVotePriority is the command that sets the VotePriority of a member. The leader then changes
-// the voters, one at a time. SetVotePriority is idempotent, and requires format version 8.
+// the voters, one at a time. SetVotePriority is idempotent.
 type SetVotePriority struct {
 	Node     InstanceID
 	Priority VotePriority

@@ -32,8 +32,7 @@ type VRRP struct {
 	Unicast   []UnicastPeer
 	Outranked OutrankedPolicy
 	// Interface carries the adverts for all VIPs of the group, which is then one virtual router per
-	// address family. If Interface is empty, each VIP is advertised on its own interface. The field
-	// requires format version 10.
+	// address family. If Interface is empty, each VIP is advertised on its own interface.
 	Interface string `json:",omitempty"`
 }
 

@@ -60,8 +60,8 @@
 //   - [github.com/quorate/quorate/vipctl/vmac] manages macvlan interfaces with VRRP virtual MAC
 //     addresses.
 //
-// The others exist for quorate's own use, and are exported only for compatibility. The same goes
-// for kernel.Kernel.Dump and lan.HelloSocket, which use their types.
+// The others exist for quorate's own use. The same goes for kernel.Kernel.Dump and lan.HelloSocket,
+// which use their types.
 //
 //   - [github.com/quorate/quorate/vipctl/arpfilter] blocks ARP for VIPs on interfaces that do not
 //     have the fence.

@@ -55,9 +55,8 @@ func renderMembers(p *termui.Page, st nodestatus.Status) {
 			termui.YesNo(votes.IsMemberReady(m)), applied, instance,
 			strings.TrimSpace(render.MemberLabels(st, m, unhealthy)+"  "+network))
 	}
-	// Keep the version summary on the header line, because scripts written for earlier releases
-	// treat every later line as a node. It moves below the table only on a terminal that is too
-	// narrow, never in a pipe.
+	// Keep the version summary on the header line, because scripts treat every later line as a
+	// node. It moves below the table only on a terminal that is too narrow, never in a pipe.
 	head, _, _ := strings.Cut(termui.Screen{}.FormatTable(rows), "\n")
 	if p.Width > 0 && len(head) > p.Width {
 		rows[0][len(rows[0])-1] = termui.Cell{}

@@ -38,7 +38,7 @@ type helloFrame struct {
 	Instance  fsm.InstanceID       // the sender's instance ID
 	// Expects has two meanings. The dialling side sends the instance that it expects at the
 	// address, or zero for any. The accepting side sends its Raft term and last log index as an
-	// encoded RaftPosition; earlier versions send zero.
+	// encoded RaftPosition, or zero if it reports none.
 	Expects fsm.InstanceID
 }
 

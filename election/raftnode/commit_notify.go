@@ -60,8 +60,7 @@ func (c *commitNotices) resend(id raft.ServerID, term uint64) {
 
 // announceRestart tells the other servers that this process has started, so that the leader need
 // not wait for its next heartbeat to find out. The announcement is an AppendEntries request with
-// term 0. hashicorp/raft, and releases that do not know the announcement, reject it as a request
-// from a stale leader.
+// term 0. hashicorp/raft itself would reject it as a request from a stale leader.
 func (c *commitNotices) announceRestart() {
 	for _, s := range c.local.servers() {
 		if s.ID != c.local.id {

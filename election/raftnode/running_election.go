@@ -125,7 +125,7 @@ func (c *campaigns) isStoringOwnVote(term uint64) bool {
 }
 
 // announceElection tells the other voters of this node's election for a term. The announcement is a
-// pre-vote for an empty log, which earlier releases refuse. Witnesses campaign last, and need none.
+// pre-vote for an empty log, which no voter grants. Witnesses campaign last, and need none.
 func (c *campaigns) announceElection(term uint64) {
 	request := &raft.RequestPreVoteRequest{RPCHeader: c.local.header(), Term: term}
 	for _, s := range c.local.servers() {

@@ -39,8 +39,8 @@ func (d Diagnostics) runPreflight(ctx context.Context) (*doctor.Preflight, error
 }
 
 // describeStandby returns whether the node with the status st could take over each group in doc. It
-// returns nil if the node's view is not current. The result selects the standbys that are compared with
-// the owner. A doctor of release f0b6f2b9 also takes its verdict from the result; later ones read the forecast.
+// returns nil if the node's view is not current. The result selects the standbys that are compared
+// with the owner.
 func describeStandby(st nodestatus.Status, doc fsm.Document) *doctor.Standby {
 	sameName := func(v nodestatus.VIPStatus, g fsm.Group) bool { return v.Name == g.Name }
 	if st.State != nodestatus.NodeRunning || st.Starting || !st.Quorum {

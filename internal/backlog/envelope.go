@@ -11,8 +11,9 @@ import (
 	"github.com/quorate/quorate/internal/raftentry"
 )
 
-// The sealed entries and the witness's status travel in fields of Raft's own messages that earlier
-// releases ignore. Those fields otherwise hold an address, which never begins like magic.
+// The sealed entries and the witness's status travel in fields of Raft's own messages that
+// hashicorp/raft ignores, as do hosts that store no backlog. Those fields otherwise hold an
+// address, which never begins like magic.
 const magic = "\x00QB1"
 
 // An Envelope accompanies a leader's AppendEntries request to the witness.

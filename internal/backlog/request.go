@@ -9,9 +9,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A host sends these requests on a Raft connection, encoded like Raft's own: a type byte, followed by
-// the request in MessagePack. The witness sends a Reply and serves nothing else on that connection. A
-// witness of an earlier release closes the connection.
+// A host sends these requests on a Raft connection, encoded like Raft's own: a type byte, followed
+// by the request in MessagePack. The witness sends a Reply and serves nothing else on that
+// connection.
 const (
 	KindFetch    = 0x51 // a FetchRequest
 	KindSnapshot = 0x52 // a SnapshotRequest

@@ -8,8 +8,8 @@
 // every other interface. ARP for other addresses is not affected.
 //
 // Package fence maintains the same table, and another one for IP packets. This package is for a
-// process that cannot load the fence. It exists for quorate's own use, and is exported only for
-// compatibility. It is not meant for other programs.
+// process that cannot load the fence. It exists for quorate's own use. It is not meant for other
+// programs.
 package arpfilter
 
 import (

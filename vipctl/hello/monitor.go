@@ -10,8 +10,7 @@
 // and receives the frames. The package does not act on the result: a lack of replies at one node
 // proves nothing, so the cluster decides by comparing the results of all nodes.
 //
-// This package exists for quorate's own use, and is exported only for compatibility. It is not
-// meant for other programs.
+// This package exists for quorate's own use. It is not meant for other programs.
 package hello
 
 import (

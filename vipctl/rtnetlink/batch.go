@@ -3,8 +3,7 @@
 // calls, [Conn.Dump] streams a large dump entry by entry, and [Subscriber] subscribes to
 // notifications and recovers when some are lost.
 //
-// This package exists for quorate's own use, and is exported only for compatibility. It is not
-// meant for other programs.
+// This package exists for quorate's own use. It is not meant for other programs.
 package rtnetlink
 
 import (

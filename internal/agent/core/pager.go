@@ -29,7 +29,7 @@ func (p *Pager[T]) Next(all []T, pageSize int, compare func(a, b T) int) []T {
 // copy of that list, and returns the updated copy. See Pager.
 func MergePage[T cmp.Ordered](known, page []T, pageSize int) []T {
 	if len(page) < pageSize {
-		return slices.Sorted(slices.Values(page)) // quorate version 1c6c6ae sends the list unsorted
+		return slices.Sorted(slices.Values(page)) // old hosts of a shared witness send it unsorted
 	}
 	first, last := page[0], page[len(page)-1]
 	out := slices.Clone(page)

@@ -100,7 +100,7 @@ func Gather(ctx context.Context, src Source) Report {
 		col.redactedConfig = redact.Copy(&col.redactor, *col.config)
 	}
 	if configErrs, ok := errors.AsType[config.Errors](col.configErr); ok {
-		for _, e := range configErrs { // earlier releases log and report these errors in full
+		for _, e := range configErrs { // old lines of the log can quote them in full
 			col.redactor.Placeholder(e.Error())
 			col.redactor.Placeholder(e.Render(termui.Screen{}))
 		}

@@ -12,9 +12,9 @@ import (
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
-// Renewals tell every node that a peer is ineligible or cannot vote, but only that peer knows which health
-// check fails, or what is wrong with its disk. The peer sends these details as notes, which complete the
-// findings that the other nodes make themselves. Releases that predate such notes ignore them.
+// Renewals tell every node that a peer is ineligible or cannot vote, but only that peer knows which
+// health check fails, or what is wrong with its disk. The peer sends these details as notes, which
+// complete the findings that the other nodes make themselves.
 
 const (
 	diskAdvice = "free up space on the disk that holds data_dir on %s, or repair that disk"

@@ -10,8 +10,7 @@ import (
 	"github.com/quorate/quorate/internal/util/humanize"
 )
 
-// This file turns the forecast in a status into findings and advice. A daemon of an earlier release
-// provides only VIPStatus.NoStandby.
+// This file turns the forecast in a status into findings and advice.
 
 // lacksStandby reports whether no other node could take over the group. A node without quorum
 // cannot tell, because the nodes that it cannot reach may be healthy.

@@ -25,7 +25,7 @@ import (
 // this host still serves the VIPs, because the resets could not reach these clients later.
 //
 // It examines only as many sockets as it can within limit, and PollRelay finds the others after the
-// move. The next owner resets its own clients too, unless it runs an older release.
+// move. The next owner resets its own clients too.
 func (r *Relay) ResetUnrelayable(vips []vipctl.Address, next fsm.InstanceID, limit time.Duration) error {
 	egress, err := r.fence.UplinkFunc()
 	if err != nil {

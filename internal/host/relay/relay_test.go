@@ -251,7 +251,7 @@ func TestUnrelayableConnectionsAreReset(t *testing.T) {
 }
 
 // TestClientOnNextOwnerIsResetLate checks that a few connections are examined even if the time has
-// run out, because a next owner with an older release does not reset its own clients.
+// run out.
 func TestClientOnNextOwnerIsResetLate(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, rigOptions{})

@@ -40,7 +40,7 @@ type vipMessage struct {
 	Request netip.Addr        `json:"request,omitzero"`
 	Reply   *hostAddrsReply   `json:"reply,omitempty"`
 	Report  *vipReport        `json:"report,omitempty"`
-	LANs    *lan.BurstReports `json:"lans,omitempty"` // earlier releases ignore it
+	LANs    *lan.BurstReports `json:"lans,omitempty"`
 }
 
 // A hostAddrsReply lists the owner's own addresses on the interface of a VIP, in the VIP's address

@@ -24,8 +24,9 @@ import (
 // sync, and a power cut cannot separate the two. Snapshots are too large for that database, which is
 // locked in memory, and are files in the cluster's directory.
 
-// bucketBacklogs maps a cluster ID to the floor of its backlog, and a cluster ID followed by an index to
-// an entry. It has no nested buckets, which earlier releases would report as corruption.
+// bucketBacklogs maps a cluster ID to the floor of its backlog, and a cluster ID followed by an
+// index to an entry. It has no nested buckets, which a build without backlogs would report as
+// corruption.
 var bucketBacklogs = []byte("backlogs")
 
 // A snapshot's file name consists of this prefix, the term and the index.

@@ -10,11 +10,9 @@ import (
 )
 
 // A real server behind a load balancer has a VIP on its loopback interface, and replies from that
-// VIP to the packets that the balancer forwards. Its configuration file declares this with
-// speaks_for. Versions of quorate that predate speaks_for allow such a host to send, but reject a
-// file that contains the setting. A host that is being upgraded thus cannot have the setting yet,
-// and a host that is downgraded cannot keep it. A host that is unambiguously set up as a real
-// server therefore keeps serving without speaks_for.
+// VIP to the packets that the balancer forwards. Its configuration file can declare this with
+// speaks_for. A host that is unambiguously set up as a real server needs no such setting; see
+// docs/addresses.md.
 
 // IsRealServerSetup reports whether a VIP on the loopback interface is a deliberate real server
 // setup. An operator who adds the VIP there and disables ARP replies for it wants a real server,

@@ -138,8 +138,8 @@ func (m *Manager) OnPeerRenewal(r election.Renewal) {
 	}
 }
 
-// LinkQuality returns the packet loss and round-trip time between this node and a peer, for display.
-// Only voters have measurements, and only from format version 7.
+// LinkQuality returns the packet loss and round-trip time between this node and a peer, for
+// display. Only voters have measurements.
 func (m *Manager) LinkQuality(id fsm.InstanceID) (election.LinkQuality, bool) {
 	if p := m.retransmit.paths[id]; p != nil {
 		return p.meter.SustainedQuality()
