@@ -38,8 +38,8 @@ func (f *Fence) RelayFrame(vip netip.Addr, mac net.HardwareAddr, packet []byte) 
 // none if OwnerMAC returns nil.
 //
 // The first frame is an announcement of vip, encapsulated as by RelayFrame. The second probes
-// whether the owner receives and restores aliased packets (see relay.bpf.h). It is a TCP reset, so
-// that a host that does not restore it sends no reply.
+// whether the owner receives and restores aliased packets (see relay.bpf.h). It is a TCP reset, to
+// which a host that does not restore it sends no reply.
 func (f *Fence) RelayKeepaliveFrames(vip netip.Addr, mac net.HardwareAddr) ([][]byte, error) {
 	owner := f.OwnerMAC(vip)
 	if owner == nil {

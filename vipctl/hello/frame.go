@@ -23,9 +23,9 @@ const EtherType = 0x88b5
 //	8       sender tag
 //	12      tags of the nodes recently seen on this LAN, 4 bytes each
 //
-// An optional trailer follows, which older versions ignore: the number of unreachable VIPs, at most
-// MaxUnreachableVIPs, and then those addresses, 16 bytes each. After that may come the 16-bit length
-// of Hello.Extension, and its bytes.
+// An optional trailer follows: the number of unreachable VIPs, at most MaxUnreachableVIPs, and then
+// those addresses, 16 bytes each. After that may come the 16-bit length of Hello.Extension, and its
+// bytes.
 const (
 	magic     = "qH"
 	version   = 1
