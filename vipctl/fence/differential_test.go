@@ -15,7 +15,7 @@ import (
 )
 
 // lastRelease names the newest object file in testdata.
-const lastRelease = "75589793"
+const lastRelease = "2c249059"
 
 // TestSameBehaviorAsRelease runs the current programs and those of the last release on the same
 // generated frames and map contents. They must return the same verdicts, and change frames and maps

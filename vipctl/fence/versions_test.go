@@ -109,6 +109,8 @@ func TestOtherVersions(t *testing.T) {
 		"upgrade from add7414":  {releasedObject(t, "add7414"), bpfObject},
 		"upgrade from 004fe3d9": {releasedObject(t, "004fe3d9"), bpfObject},
 		"upgrade from 9e9ceb67": {releasedObject(t, "9e9ceb67"), bpfObject},
+		"upgrade from 2c249059": {releasedObject(t, "2c249059"), bpfObject},
+		"rollback to 2c249059":  {bpfObject, releasedObject(t, "2c249059")},
 		"upgrade from 75589793": {releasedObject(t, "75589793"), bpfObject},
 		"rollback to 75589793":  {bpfObject, releasedObject(t, "75589793")},
 	} {

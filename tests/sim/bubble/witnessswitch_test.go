@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/internal/finding"
 	"github.com/quorate/quorate/internal/nodestatus"
@@ -247,8 +246,8 @@ func TestReplacementKeepsDedicatedWitness(t *testing.T) {
 	})
 }
 
-// TestReplaceWitnessWithRestarts follows the procedure of earlier releases, with the leader and
-// with the follower as the first host.
+// TestReplaceWitnessWithRestarts restarts the hosts instead of reloading them, with the leader
+// and with the follower as the first host.
 func TestReplaceWitnessWithRestarts(t *testing.T) {
 	for _, address := range []string{"10.0.0.99:7950", "10.0.0.98:7950"} {
 		for _, leaderFirst := range []bool{true, false} {
@@ -281,9 +280,6 @@ func replaceWithRestarts(c *testCluster, w *sharedWitness, address netip.AddrPor
 		h.start()
 		if hasMoved && h == order[1] {
 			c.run(c.jitter(2*time.Second, 20*time.Second))
-			if err := order[0].proc.member.Agent().Remove(c.t.Context(), core.Removal{Node: "witness"}); err != nil {
-				c.fail("removing the old witness failed: %v", err)
-			}
 		}
 		h.statusWait(func() {})
 	}

@@ -10,7 +10,6 @@ import (
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/election/raftnode"
-	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
@@ -58,22 +57,6 @@ func TestUndoKeepsCountedVote(t *testing.T) {
 		c.wantNoOutage("after the loss of the standby", time.Minute)
 
 		standby.start()
-		c.awaitWitness()
-	})
-}
-
-// TestRemoveReplacedWitness runs `quorate remove witness`, as the procedure of earlier releases does, when the
-// leader has removed the old witness, but cannot add the new one yet.
-func TestRemoveReplacedWitness(t *testing.T) {
-	forEachPair(t, func(c *testCluster, _ *sharedWitness) {
-		c.lease = 3 * time.Second
-		c.formPair() // the next change of the voters must now wait
-		leader := c.leader()
-		c.switchWitness(c.startWitness(), c.hosts...)
-		c.await("the removal of the old witness", voteBound, func() bool { return len(leader.witnessMembers()) == 0 })
-		if err := leader.proc.member.Agent().Remove(c.t.Context(), core.Removal{Node: "witness"}); err != nil {
-			c.fail("Remove(witness) = %v, want nil", err)
-		}
 		c.awaitWitness()
 	})
 }

@@ -57,8 +57,7 @@ func (b *Blocklist) updateRealServerAddrs() (changed bool) {
 	b.realServerAddrs = addrs
 	if groups := b.RealServerGroups(); changed && len(groups) > 0 {
 		b.shared.Log(core.Info, "this host serves VIPs from its loopback interface without owning them, as a real "+
-			"server behind a load balancer. Add these groups to speaks_for in its configuration file once you no "+
-			"longer need to downgrade to a version without that key",
+			"server behind a load balancer. Add these groups to speaks_for in its configuration file",
 			"groups", groups, "addresses", addrs)
 	}
 	return changed
