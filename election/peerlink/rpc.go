@@ -29,7 +29,7 @@ var ErrNotLeader = errors.New("this node is not the leader")
 // context.DeadlineExceeded.
 type Handlers interface {
 	// Hello returns this node's description of itself.
-	Hello(ctx context.Context) (election.Hello, error)
+	Hello(ctx context.Context, from fsm.InstanceID) (election.Hello, error)
 	// Pledge asks this node for a bootstrap promise: to help form the given cluster and no other.
 	// It must return nil only after the node has agreed and has written the promise to disk.
 	Pledge(ctx context.Context, from fsm.InstanceID, p election.BootstrapPromise) error

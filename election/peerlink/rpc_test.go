@@ -44,7 +44,9 @@ type fakeNode struct {
 
 func (f *fakeNode) Failed(_ context.Context, why DaemonFailure) error { f.failure = why; return f.err }
 
-func (f *fakeNode) Hello(context.Context) (election.Hello, error) { return f.hello, f.err }
+func (f *fakeNode) Hello(context.Context, fsm.InstanceID) (election.Hello, error) {
+	return f.hello, f.err
+}
 
 func (f *fakeNode) Pledge(_ context.Context, from fsm.InstanceID, p election.BootstrapPromise) error {
 	f.from = from

@@ -86,7 +86,9 @@ func (l *Link) serveRPC(ctx context.Context, h Handlers) error {
 func (l *Link) rpcHandler(h Handlers) http.Handler {
 	mux := http.NewServeMux()
 	registerCall(mux, pathHello,
-		func(ctx context.Context, _ fsm.InstanceID, _ struct{}) (election.Hello, error) { return h.Hello(ctx) })
+		func(ctx context.Context, from fsm.InstanceID, _ struct{}) (election.Hello, error) {
+			return h.Hello(ctx, from)
+		})
 	registerCall(mux, pathPledge, withEmptyReply(h.Pledge))
 	registerCall(mux, pathCampaign, withEmptyReply(func(ctx context.Context, from fsm.InstanceID, _ struct{}) error {
 		return h.Campaign(ctx, from)

@@ -26,7 +26,9 @@ import (
 // not be called.
 type callee struct{ peerlink.Handlers }
 
-func (callee) Hello(context.Context) (election.Hello, error)  { return election.Hello{}, nil }
+func (callee) Hello(context.Context, fsm.InstanceID) (election.Hello, error) {
+	return election.Hello{}, nil
+}
 func (callee) Campaign(context.Context, fsm.InstanceID) error { return nil }
 
 // joinDuration is longer than the server waits for the body of a request.
