@@ -1,6 +1,7 @@
 package scenarios
 
 import (
+	"os"
 	"testing"
 	"time"
 
@@ -8,6 +9,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/tests/e2e/lab"
+	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/tests/testutil/releases"
 	"github.com/quorate/quorate/tests/testutil/tier"
@@ -102,6 +104,68 @@ func TestUpgradeWithAllNodesStopped(t *testing.T) {
 			t.Errorf("the stored state on the node that was upgraded last differs (-want +got):\n%s", d)
 		}
 	})
+}
+
+// TestUpgradeRefusesNewcomers starts an empty host of this version beside an old cluster, which must not
+// get a member that exits. After the upgrade, an empty host of the old release must learn why it cannot join.
+func TestUpgradeRefusesNewcomers(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	forEachTooOld(t, func(t *testing.T, c *lab.Cluster, _ releases.Release) {
+		old, current := c.Nodes[0].Binary, c.Options().Binary
+		newcomer := c.OtherNode(ownerOf(t, c))
+		rest := c.Without(newcomer)
+		first := rest.Nodes[0]
+		stopNodes(t, newcomer)
+		waitHealthy(t, rest)
+		must.Get(lab.RunCLI(t.Context(), old, "remove", newcomer.Name, "--force", "--socket", first.Socket))(t)
+		checkRefused := func(version string) {
+			t.Helper()
+			if members := storedStateOf(t, first).Members; len(members) != len(rest.Nodes) {
+				t.Errorf("after a host of the %s release has tried to join, the members are %+v, want only the %d others",
+					version, members, len(rest.Nodes))
+			}
+		}
+
+		must.Do(t, os.RemoveAll(newcomer.Data))
+		expectExit(t, newcomer, current, memberTooOld...)
+		checkRefused("new")
+
+		stopNodes(t, rest.Nodes...)
+		for _, n := range rest.Nodes {
+			startWith(t, n, current)
+		}
+		waitForLevel(t, rest, fsm.Level)
+		must.Do(t, os.RemoveAll(newcomer.Data))
+		startWith(t, newcomer, old)
+		waitForLog(t, newcomer, eventually.Slack, "too old for this cluster")
+		checkRefused("old")
+	})
+}
+
+// TestUpgradeThroughLastRelease takes two nodes to a release that supports fsm.MinLevel, while the third
+// stays down. That release waits for it, so the first follower with this version must raise the level.
+func TestUpgradeThroughLastRelease(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	r := releases.TooOldWithWitness
+	c := releasedCluster(t, r, lab.ClusterOptions{})
+	dead := c.OtherNode(ownerOf(t, c))
+	rest := c.Without(dead)
+	stopNodes(t, dead)
+	for _, n := range rest.Nodes {
+		stopNodes(t, n)
+		startWith(t, n, buildRelease(t, "2c249059"))
+		waitHealthy(t, rest)
+	}
+	leader := rest.Node(fullStatus(t, rest.Nodes[0]).Leader)
+	checkLevel(t, leader, r)
+
+	follower := rest.OtherNode(leader)
+	stopNodes(t, follower)
+	startWith(t, follower, c.Options().Binary)
+	waitForLevel(t, rest, fsm.MinLevel)
+	waitHealthy(t, rest)
 }
 
 // A storedState is the part of the status that an upgrade must not change.
