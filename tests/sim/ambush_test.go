@@ -167,16 +167,8 @@ func (a *arena) partition(x, y *host) { a.blockPair(x.i, y.i) }
 func (a *arena) moveToSuccessor() { a.move("web", a.successor) }
 
 var scripts = []script{
-	{name: "late answer after a release", play: func(a *arena) {
-		a.makeLeader(a.successor)
-		a.runWithDelays(a.lease*4/5, a.jitter(a.lease/3, a.lease))
-		a.owner.setCarrier(false)
-		a.Run(a.jitter(2*time.Millisecond, 6*time.Millisecond))
-		a.isolate(a.owner.i)
-		a.owner.setCarrier(true)
-		a.runUpTo(10 * time.Millisecond)
-		a.moveToSuccessor()
-	}},
+	{name: "late answer after a release", play: playLateAnswerAfterRelease},
+	{name: "late full answer after a release", env: (*Env).useSplitRenewals, play: playLateAnswerAfterRelease},
 	{name: "late answer to an earlier process", play: func(a *arena) {
 		a.makeLeader(a.successor)
 		a.runWithDelays(a.lease*3/5, a.jitter(a.lease/2, a.lease))
@@ -184,20 +176,8 @@ var scripts = []script{
 		a.isolateAfterRestart(a.owner)
 		a.moveToSuccessor()
 	}},
-	{name: "late answer to an earlier boot", play: func(a *arena) {
-		a.makeLeader(a.successor)
-		a.runWithDelays(a.lease*3/5, a.jitter(a.lease/2, a.lease))
-		a.owner.setCarrier(false) // makes the owner send a release
-		a.Run(a.jitter(2*time.Millisecond, 4*time.Millisecond))
-		read := a.owner.clock()
-		a.owner.reboot()
-		back := a.jitter(0, 3*a.lease) - a.lease
-		a.owner.clockOffset += read.Sub(a.owner.clock()) - back
-		a.owner.noCarrier = [numLinks]bool{}
-		a.owner.start()
-		a.isolateAfterRestart(a.owner)
-		a.moveToSuccessor()
-	}},
+	{name: "late answer to an earlier boot", play: playLateAnswerAfterReboot},
+	{name: "late full answer to an earlier boot", env: (*Env).useSplitRenewals, play: playLateAnswerAfterReboot},
 	{name: "late release of an earlier epoch", play: func(a *arena) {
 		a.makeLeader(a.third)
 		a.move("web", a.third)
@@ -320,6 +300,36 @@ func playPastTheLog(a *arena) {
 	a.blockRaft(a.owner)
 	a.joinSpareHosts(60 * a.lease)
 	a.split([]*host{a.owner, a.third}, []*host{a.successor, a.hosts[3], a.hosts[4]})
+	a.moveToSuccessor()
+}
+
+// playLateAnswerAfterRelease delays the replies to an owner that releases its group, and at once
+// requests it again.
+func playLateAnswerAfterRelease(a *arena) {
+	a.makeLeader(a.successor)
+	a.runWithDelays(a.lease*4/5, a.jitter(a.lease/3, a.lease))
+	a.owner.setCarrier(false)
+	a.Run(a.jitter(2*time.Millisecond, 6*time.Millisecond))
+	a.isolate(a.owner.i)
+	a.owner.setCarrier(true)
+	a.runUpTo(10 * time.Millisecond)
+	a.moveToSuccessor()
+}
+
+// playLateAnswerAfterReboot delays the replies to an owner that reboots, and whose clock then reads
+// about the same as before.
+func playLateAnswerAfterReboot(a *arena) {
+	a.makeLeader(a.successor)
+	a.runWithDelays(a.lease*3/5, a.jitter(a.lease/2, a.lease))
+	a.owner.setCarrier(false) // makes the owner send a release
+	a.Run(a.jitter(2*time.Millisecond, 4*time.Millisecond))
+	read := a.owner.clock()
+	a.owner.reboot()
+	back := a.jitter(0, 3*a.lease) - a.lease
+	a.owner.clockOffset += read.Sub(a.owner.clock()) - back
+	a.owner.noCarrier = [numLinks]bool{}
+	a.owner.start()
+	a.isolateAfterRestart(a.owner)
 	a.moveToSuccessor()
 }
 

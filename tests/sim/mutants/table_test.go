@@ -112,9 +112,9 @@ var mutants = []mutant{
 		rule:     "ignore-future-reply",
 		body:     `return true`,
 		maskedBy: "reply-matches-boot",
-		script:   "late answer to an earlier boot",
+		script:   "late full answer to an earlier boot",
 	},
-	{rule: "ignore-reply-to-void-request", body: `return true`, script: "late answer after a release"},
+	{rule: "ignore-reply-to-void-request", body: `return true`, script: "late full answer after a release"},
 	{
 		rule: "restart-voids-requests",
 		body: `return &Holder{boot: boot, notBefore: -1 << 62, answers: map[fsm.InstanceID][]confirmation{}}`,
@@ -206,7 +206,7 @@ var mutants = []mutant{
 	{rule: "release-keeps-newer-records", body: `return boot == released.Boot`},
 	{rule: "repeat-release-with-same-stamp", body: `return l.shared.Now`},
 	{rule: "release-discards-replies", body: `h.voidBefore(at)`},
-	{rule: "release-voids-requests", body: ``, script: "late answer after a release"},
+	{rule: "release-voids-requests", body: ``, script: "late full answer after a release"},
 
 	// The epoch and the clock.
 	{rule: "new-epoch-on-vip-change", body: `return true`},
