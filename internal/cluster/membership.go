@@ -133,7 +133,7 @@ func (m *Member) handleJoin(ctx context.Context, node fsm.Node) error {
 				node.Address, other.Name, other.ID.Short(), node.ID.Short(), fsm.ErrNameTaken, other.Name)
 		}
 	}
-	if err := m.checkNodeVersion(st, node); err != nil {
+	if err := m.checkNodeVersion(node); err != nil {
 		return err
 	}
 	if _, known := st.Nodes[node.ID]; !known {

@@ -151,7 +151,7 @@ func TestWitnessHasProblem(t *testing.T) {
 	for _, problem := range []string{"", "its disk is nearly full"} {
 		w := witnessClient{
 			Member: &Member{cfg: &config.Config{Witness: token.Witness{Addr: at}}},
-			info:   witness.RegisterResponse{Instance: fsm.InstanceID{1}, Problem: problem},
+			info:   witness.RegisterResponse{Instance: fsm.InstanceID{1}, Level: fsm.Level, Problem: problem},
 		}
 		s := nodestatus.Status{ClusterID: "01", Witness: at.String()}
 		w.describeRegistration(&s)

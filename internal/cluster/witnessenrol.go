@@ -64,7 +64,7 @@ func (w *witnessClient) ensureEnrolled(ctx context.Context, st *fsm.State) {
 		// outdated.
 		w.scheduleRegister()
 	case hasOld:
-		w.logFailure("remove the previous witness", w.removeOld(ctx, st, old, want))
+		w.logFailure("remove the previous witness", w.removeOld(ctx, old, want))
 	case isOldInRaft:
 		// The previous witness is no longer a member, but the core takes it out of the Raft configuration
 		// only when the wait between two changes of voters is over.
@@ -146,8 +146,8 @@ func (w *witnessClient) witnessNode(st *fsm.State, id fsm.InstanceID) fsm.Node {
 }
 
 // removeOld removes the witness old from the cluster, unless its successor is too old to join.
-func (w *witnessClient) removeOld(ctx context.Context, st *fsm.State, old, successor fsm.Node) error {
-	if err := w.checkNodeVersion(st, successor); err != nil {
+func (w *witnessClient) removeOld(ctx context.Context, old, successor fsm.Node) error {
+	if err := w.checkNodeVersion(successor); err != nil {
 		return err
 	}
 	return w.agent.Remove(ctx, core.Removal{Node: old.Name, Force: true, By: "the leader"})

@@ -53,12 +53,14 @@ func (w *witnessClient) describeRegistration(s *nodestatus.Status) {
 	cannotConnect := slices.ContainsFunc(s.Members, func(m nodestatus.MemberStatus) bool {
 		return slices.Contains(m.UnreachableVoters, member.Name)
 	})
-	w.isTroubled = isMember && !member.Ready || cannotConnect || w.registerErr != nil || w.info.Problem != ""
+	w.isTroubled = isMember && !member.Ready || cannotConnect || w.registerErr != nil || w.info.Problem != "" ||
+		w.isTooOld()
 	hasLink := isUnreachableError(w.registerErr) || w.registerErr == nil && !w.info.Instance.IsZero()
 	if hasLink {
 		s.Links = append(s.Links, newLinkStatus(w.addr(), w.registerErr))
 	}
-	if isMember && !member.Alive && (w.registerErr == nil || isUnreachableError(w.registerErr)) {
+	hasKnownCause := w.registerErr != nil && !isUnreachableError(w.registerErr) || w.registerErr == nil && w.isTooOld()
+	if isMember && !member.Alive && !hasKnownCause {
 		return // the status reports every unreachable member
 	}
 	if p := w.problem(member.Name); p.Code != "" {
@@ -92,14 +94,15 @@ func (w *witnessClient) problem(name string) (p nodestatus.Problem) {
 		if errors.Is(w.registerErr, witness.ErrOtherClusterKey) {
 			p.Hint = w.forgetAdvice()
 		}
+	case w.isTooOld():
+		p.Code = nodestatus.CodeWitnessOutdated
+		p.Message = fmt.Sprintf("the witness at %s runs version %s, which is too old to take part in a failover "+
+			"(cluster format version %d, want %d)", w.addr(), w.info.Version, w.info.Level, fsm.MinLevel)
+		p.Hint = fmt.Sprintf("upgrade the witness to version %s, and restart it: docs/upgrade.md", w.version)
 	case w.info.Problem != "":
 		p.Code = nodestatus.CodeWitnessFailing
 		p.Message = fmt.Sprintf("the witness at %s may be unable to vote in the next failover: %s", w.addr(), w.info.Problem)
 		p.Hint = diagnose.WitnessDiskAdvice
-	case w.info.Level > 0 && w.info.Level < fsm.Level:
-		p.Code = nodestatus.CodeWitnessOutdated
-		p.Message = fmt.Sprintf("the witness at %s runs version %s, which keeps the cluster from using newer "+
-			"features: upgrade it", w.addr(), w.info.Version)
 	case w.info.Instance.IsZero():
 		p.Code = nodestatus.CodeWitnessNotRegistered
 		p.Message = fmt.Sprintf("the witness at %s has not registered this cluster yet", w.addr())

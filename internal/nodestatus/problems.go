@@ -31,6 +31,7 @@ const (
 	CodeNotOperational         Code = "not-operational"
 	CodeReloadIncomplete       Code = "reload-incomplete"
 	CodeRemovedGroupNotStopped Code = "removed-group-not-stopped"
+	CodeNodeOutdated           Code = "node-outdated" // the member in To is too old to run in the cluster
 	CodePathsNotSaved          Code = "paths-not-saved"
 	CodeSecretsNotReloaded     Code = "secrets-not-reloaded"
 	CodeUnknownName            Code = "unknown-name" // the configuration names a missing node or group

@@ -39,7 +39,7 @@ var standbyFaultCodes = append(ineligibleCodes(eligibility.Faults()...),
 var hostFaultCodes = slices.Concat(standbyFaultCodes, mismatchCodes,
 	codesOf(finding.NodeSilent, finding.NodeUnable, finding.TCP, finding.UDP),
 	codes{codeNodeInterfaceDown, codeOtherWitness, nodestatus.CodeDiskFailed, nodestatus.CodeWitnessNotRegistered,
-		nodestatus.CodeFenceDetached, nodestatus.CodeManualVIP})
+		nodestatus.CodeWitnessOutdated, nodestatus.CodeNodeOutdated, nodestatus.CodeFenceDetached, nodestatus.CodeManualVIP})
 
 func (f *Finding) isHostFault() bool { return slices.Contains(hostFaultCodes, f.Code) }
 
@@ -65,6 +65,11 @@ var explanations = []explanation{
 		ineligibleCodes(election.UnfitNoDevice, election.UnfitNoCarrier, election.UnfitNoLAN, election.UnfitCutOff), sameNode},
 	{append(codes{codeNodeInterfaceDown}, cutOffCodes...), pathCodes, isOnAllPaths},
 	{codesOf(finding.AddressGone), append(ineligibleCodes(election.UnfitNoAdvertSource), codeOf(finding.Check)), lacksOwnAddress},
+
+	// A member is too old to take part.
+	{codes{nodestatus.CodeWitnessOutdated}, codesOf(finding.Witness), anySubject},
+	{codes{nodestatus.CodeWitnessOutdated, nodestatus.CodeNodeOutdated},
+		codesOf(finding.NodeSilent, finding.NodeUnable, finding.NotReady, finding.TCP, finding.UDP), blocksNode},
 
 	// The nodes disagree about the witness.
 	{codes{codeOtherWitness}, codesOf(finding.Witness), anySubject},

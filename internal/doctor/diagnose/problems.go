@@ -60,9 +60,11 @@ func ownProblemFinding(s nodestatus.Status, p nodestatus.Problem) Finding {
 func problemFinding(node, witness string, p nodestatus.Problem) Finding {
 	f := newFinding(finding.Problem, finding.Warning, p.Message, p.Hint).withCode(p.Code).about(node)
 	switch {
+	case p.Code == nodestatus.CodeNodeOutdated:
+		f.scope.culprit = p.To
 	case p.To != "":
 		f.scope.paths = []nodePair{{node, p.To}}
-	case p.Code == nodestatus.CodeWitnessNotRegistered:
+	case p.Code == nodestatus.CodeWitnessNotRegistered, p.Code == nodestatus.CodeWitnessOutdated:
 		f.scope.culprit = witness
 	case p.Code == nodestatus.CodeWitnessFailing:
 		f.scope.peers = []string{witness}

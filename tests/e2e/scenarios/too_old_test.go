@@ -97,9 +97,13 @@ func TestUpgradeWithAllNodesStopped(t *testing.T) {
 		}
 
 		expectExit(t, late, old, dataTooNew)
+		waitForProblem(t, heir, eventually.Slack, "node "+late.Name, "too old for this cluster")
 		waitHealthy(t, c.Without(late))
 		startWith(t, late, current)
 		waitUntilFaultTolerant(t, c)
+		if problems := status(t, heir).Problems; len(problems) > 0 {
+			t.Errorf("after the last node was upgraded, %s reports the problems %q, want none", heir.Name, problems)
+		}
 		if d := cmp.Diff(before, storedStateOf(t, late)); d != "" {
 			t.Errorf("the stored state on the node that was upgraded last differs (-want +got):\n%s", d)
 		}
@@ -135,6 +139,7 @@ func TestUpgradeRefusesNewcomers(t *testing.T) {
 		for _, n := range rest.Nodes {
 			startWith(t, n, current)
 		}
+		waitHealthy(t, rest)
 		waitForLevel(t, rest, fsm.Level)
 		must.Do(t, os.RemoveAll(newcomer.Data))
 		startWith(t, newcomer, old)
@@ -258,5 +263,27 @@ func TestUpgradeHostsBeforeOldWitness(t *testing.T) {
 	for _, n := range pair.Nodes {
 		must.Do(t, n.Start())
 	}
+	checkPairUpgraded(t, pair, w, witnessID)
+}
+
+// TestUpgradeWhileOldWitnessIsDown lets an old witness return after the raise. It runs and reports itself
+// ready, but cannot read the log, so the status must not promise a failover.
+func TestUpgradeWhileOldWitnessIsDown(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	pair, w, witnessID := oldPair(t)
+	stopNodes(t, pair.Nodes...)
+	must.Do(t, w.Process().Stop(20*time.Second))
+	for _, n := range pair.Nodes {
+		startWith(t, n, pair.Options().Binary)
+	}
+	waitHealthy(t, pair)
+	waitForLevel(t, pair, fsm.Level)
+	must.Do(t, w.Start())
+	host := pair.Nodes[0]
+	waitForProblem(t, host, eventually.Slack, "the witness", "too old")
+	expectCLI(t, pair, host, 1, []string{"no fault tolerance", "upgrade the witness"}, "status", "--wait", "15s")
+
+	upgradeWitness(t, pair, w)
 	checkPairUpgraded(t, pair, w, witnessID)
 }
