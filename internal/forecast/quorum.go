@@ -30,7 +30,8 @@ func (w *world) quorumWithout(gone fsm.InstanceID) quorum {
 		best := worst
 		best.Ready = true
 		best.Lagging = false
-		if w.in.Nodes[m.node.ID].VoterReady || m.hasFailingDisk() {
+		isOutdated := m.status.UnableCode == nodestatus.CodeWitnessOutdated
+		if w.in.Nodes[m.node.ID].VoterReady && !isOutdated || m.hasFailingDisk() {
 			best.UnableReason = "" // a node that only reaches no majority still votes for the nodes that it reaches
 		}
 		best.UnreachableVoters = nil // established connections may still work

@@ -67,7 +67,7 @@ var explanations = []explanation{
 	{codesOf(finding.AddressGone), append(ineligibleCodes(election.UnfitNoAdvertSource), codeOf(finding.Check)), lacksOwnAddress},
 
 	// A member is too old to take part.
-	{codes{nodestatus.CodeWitnessOutdated}, codesOf(finding.Witness), anySubject},
+	{codes{nodestatus.CodeWitnessOutdated}, codes{codeOf(finding.Witness), codeVotersMissing}, anySubject},
 	{codes{nodestatus.CodeWitnessOutdated, nodestatus.CodeNodeOutdated},
 		codesOf(finding.NodeSilent, finding.NodeUnable, finding.NotReady, finding.TCP, finding.UDP), blocksNode},
 

@@ -2,12 +2,14 @@ package scenarios
 
 import (
 	"os"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/tests/e2e/lab"
 	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
@@ -97,8 +99,12 @@ func TestUpgradeWithAllNodesStopped(t *testing.T) {
 		}
 
 		expectExit(t, late, old, dataTooNew)
-		waitForProblem(t, heir, eventually.Slack, "node "+late.Name, "too old for this cluster")
+		// The peers quote the node's own report, or conclude from gossip that it is too old.
+		waitForProblem(t, heir, eventually.Slack, "node "+late.Name, "format version")
 		waitHealthy(t, c.Without(late))
+		waitUntil(t, "the peers no longer assume that the stopped node is too old", eventually.Slack, func() bool {
+			return !strings.Contains(strings.Join(status(t, heir).Problems, "\n"), "too old")
+		})
 		startWith(t, late, current)
 		waitUntilFaultTolerant(t, c)
 		if problems := status(t, heir).Problems; len(problems) > 0 {
@@ -283,6 +289,14 @@ func TestUpgradeWhileOldWitnessIsDown(t *testing.T) {
 	host := pair.Nodes[0]
 	waitForProblem(t, host, eventually.Slack, "the witness", "too old")
 	expectCLI(t, pair, host, 1, []string{"no fault tolerance", "upgrade the witness"}, "status", "--wait", "15s")
+	s := fullStatus(t, host)
+	if got := memberNamed(s, "witness").UnableCode; got != nodestatus.CodeWitnessOutdated {
+		t.Errorf("the old witness has the unable_code %q, want %q", got, nodestatus.CodeWitnessOutdated)
+	}
+	if got := s.VIPs[0].Forecast.IfFails.Code; got != nodestatus.CodeQuorumLost {
+		t.Errorf("with the old witness, the forecast for a failure of the owner has the code %q, want %q",
+			got, nodestatus.CodeQuorumLost)
+	}
 
 	upgradeWitness(t, pair, w)
 	checkPairUpgraded(t, pair, w, witnessID)
