@@ -55,7 +55,7 @@ func TestHeartbeatsThatChangeTheTermWait(t *testing.T) {
 			if h == l.hosts[2] {
 				connect := n.newTransport
 				n.newTransport = func() voteTransport {
-					beats = &fastPathTransport{InmemTransport: connect().(*raft.InmemTransport)}
+					beats = &fastPathTransport{InmemTransport: connect().(copyingTransport).InmemTransport}
 					return beats
 				}
 			}

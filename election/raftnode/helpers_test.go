@@ -199,14 +199,24 @@ func (l *lan) connect(addr string) voteTransport {
 		for _, other := range l.trans {
 			other.Disconnect(self)
 		}
-		return tr
+		return copyingTransport{tr}
 	}
 	l.trans[self] = tr
 	for a, other := range l.trans {
 		tr.Connect(a, other)
 		other.Connect(self, tr)
 	}
-	return tr
+	return copyingTransport{tr}
+}
+
+// A copyingTransport gives the receiver its own copy of a request, as a network does. hashicorp/raft
+// reuses the request for its next heartbeat, while one that has timed out may still wait at the receiver.
+type copyingTransport struct{ *raft.InmemTransport }
+
+func (c copyingTransport) AppendEntries(
+	id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
+) error {
+	return c.InmemTransport.AppendEntries(id, to, new(*args), resp)
 }
 
 // partition disconnects a host from all others.
