@@ -100,7 +100,9 @@ func TestUpgradeWithAllNodesStopped(t *testing.T) {
 
 		expectExit(t, late, old, dataTooNew)
 		// The peers quote the node's own report, or conclude from gossip that it is too old.
-		waitForProblem(t, heir, eventually.Slack, "node "+late.Name, "format version")
+		waitUntil(t, "quorate status says why the old node does not run", eventually.Slack, func() bool {
+			return containsAll(cliOutput(t, c, heir, "status"), "node "+late.Name, "format version")
+		})
 		waitHealthy(t, c.Without(late))
 		waitUntil(t, "the peers no longer assume that the stopped node is too old", eventually.Slack, func() bool {
 			return !strings.Contains(strings.Join(status(t, heir).Problems, "\n"), "too old")
