@@ -359,6 +359,8 @@ func TestDigestMismatch(t *testing.T) {
 		"kept connections": func(r *Renewal) { r.Groups[1].KeepsConnections = false },
 		"service":          func(r *Renewal) { r.Groups[1].Service = ServiceStopping },
 		"start failed":     func(r *Renewal) { r.Groups[1].StartFailed = true },
+		"no address":       func(r *Renewal) { r.Groups[1].NoAddress = true },
+		"no adverts":       func(r *Renewal) { r.Groups[1].NoAdverts = true },
 		"other role":       func(r *Renewal) { r.Groups[1].Checks.OtherRole = true },
 		"pending":          func(r *Renewal) { r.Groups[1].Checks.Pending = true },
 		"check subject":    func(r *Renewal) { r.Groups[2].Checks.Subject++ },

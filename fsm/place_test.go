@@ -323,17 +323,46 @@ func TestLostAddressNeverReleases(t *testing.T) {
 	g := group("web", "10.0.0.1/24")
 	g.WhenAllFail = AllFailRelease
 	sc := newScene(t, 2, doc(g)).on("web=n1", ReasonFirstOwner)
-	setLost := func(name string, lost bool) { sc.node(name, func(n *NodeView) { put(&n.NoAdverts, "web", lost) }) }
-	sc.failing("web", "n1", "n2")
-	setLost("n1", true)
-	setLost("n2", true)
+	sc.node("n2", func(n *NodeView) { put(&n.NoAddress, "web", true) })
 	sc.want("")
-	sc.alive("n1", false)
-	sc.want("web=n2:owner-lost")
-	sc.alive("n1", true)
+	sc.failing("web", "n1")
+	sc.want("web=n2:check-failed")
 	sc.want("")
-	setLost("n2", false) // n2 now fails a health check
-	sc.want("web=n1:check-failed")
+}
+
+// A drain can wait for a node that takes all groups. A fault cannot.
+func TestDrainKeepsGroupsTogether(t *testing.T) {
+	noCarrier := func(n *NodeView) { put(&n.Unfit, "wan", true) }
+	for name, tt := range map[string]struct {
+		owner, standby func(*NodeView)
+		want           string
+	}{
+		"standby has no carrier":    {standby: noCarrier},
+		"standby has no LAN":        {standby: func(n *NodeView) { put(&n.NoLAN, "wan", true) }},
+		"standby lacks its address": {standby: func(n *NodeView) { put(&n.NoAddress, "wan", true) }},
+		"a check fails on both": {
+			owner:   func(n *NodeView) { put(&n.Failing, "wan", true) },
+			standby: func(n *NodeView) { put(&n.Failing, "wan", true) },
+		},
+		"each host can serve one group": {
+			owner:   func(n *NodeView) { put(&n.Failing, "lan", true) },
+			standby: noCarrier,
+			want:    "lan=n2:drain",
+		},
+		"standby is healthy": {standby: func(*NodeView) {}, want: "lan=n2:drain wan=n2:drain"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			wan := group("wan", "10.0.1.1/24")
+			wan.Together = []string{"lan"}
+			sc := newScene(t, 2, doc(group("lan", "10.0.0.1/24"), wan)).on("lan=n1 wan=n1", ReasonFirstOwner)
+			if tt.owner != nil {
+				sc.node("n1", tt.owner)
+			}
+			sc.node("n2", tt.standby)
+			sc.s = mustApply(t, sc.s, Command{Drain: &Drain{Node: sc.id("n1"), Drained: true}})
+			sc.want(tt.want)
+		})
+	}
 }
 
 // TestServedGroupAvoidsNodeThatFailedToOpen checks that a group that is served despite a failing

@@ -15,10 +15,11 @@ import (
 type Facts struct {
 	Alive, Stopping bool
 	// Unable says why the node could not receive and apply an assignment; empty if it could.
-	Unable      string
-	LacksConfig bool // the node's report is about an earlier configuration
-	Unfit       election.Unfit
-	// Cause is the node's own description of Unfit; empty if only the kind is known.
+	Unable               string
+	LacksConfig          bool // the node's report is about an earlier configuration
+	Unfit                election.Unfit
+	NoAddress, NoAdverts bool // see election.GroupState
+	// Cause is the node's own description of its reasons; empty if only their kind is known.
 	Cause     string
 	OtherRole bool // a health check that selects a role is not known to pass
 	Overdue   bool // the node owns the group, and should have brought it up by now
@@ -66,10 +67,23 @@ func Judge(s *fsm.State, n fsm.Node, g *fsm.Group, f Facts) (v Verdict) {
 	addIf(s.Drained[n.ID], Obstacle{Reason: Drained})
 	addIf(g.Excludes(n.Name), Obstacle{Reason: ZeroPriority})
 	addIf(f.Unfit != 0, Obstacle{Reason: Of(f.Unfit), Unfit: f.Unfit, Cause: f.Cause})
+	addIf(f.NoAddress || f.NoAdverts, f.addressObstacle())
 	addIf(f.OtherRole && !isOwner, Obstacle{Reason: UnknownRole})
 	addIf(f.Overdue, Obstacle{Reason: Overdue})
 	addIf(f.Failure != nil, Obstacle{Reason: f.Failure})
 	return v
+}
+
+// addressObstacle returns the obstacle for f.NoAddress or f.NoAdverts.
+func (f Facts) addressObstacle() Obstacle {
+	o := Obstacle{Reason: LostAddress, Unfit: election.UnfitNoAdvertSource}
+	if f.NoAdverts {
+		o.Reason = Of(o.Unfit)
+	}
+	if f.Unfit == 0 {
+		o.Cause = f.Cause
+	}
+	return o
 }
 
 // Worst returns the first of the obstacles with the worst effect. For an empty verdict, the result has

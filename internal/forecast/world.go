@@ -56,7 +56,7 @@ func newWorld(s *nodestatus.Status, in *placement.Inputs) *world {
 	w.checkWeights = in.State.Document.CheckWeights()
 	w.in.Nodes = maps.Clone(in.Nodes)
 	w.in.ConfigPending = false
-	w.in.ReportsPending = false
+	w.in.PeerAhead = false
 	w.in.AwaitsChecks = nil
 	w.in.Delayed = nil
 	w.in.Proposed = nil

@@ -57,8 +57,12 @@ func (p *Planner) Decide(in *Inputs) Decision {
 	if in.Uninformed {
 		return d
 	}
-	d.Moves, d.Withheld = p.placeWithEvidence(in, in.decisionView())
-	d.withhold(in.objectionTo)
+	var unserved map[string]bool
+	if in.ConfigPending {
+		unserved = in.Unserved()
+	}
+	d.Moves, d.Withheld = p.placeWithEvidence(in, in.decisionView(unserved))
+	d.withhold(func(a fsm.Assign) Objection { return in.objectionTo(a, unserved[a.Group]) })
 	d.awaitContact(in)
 	d.admit(in)
 	for i, a := range d.Moves {
@@ -70,13 +74,15 @@ func (p *Planner) Decide(in *Inputs) Decision {
 	return d
 }
 
-// decisionView is like View, but leaves out what cannot be trusted shortly after a change.
-func (in *Inputs) decisionView() fsm.PlacementView {
+// decisionView is like View, but leaves out what cannot be trusted shortly after a change, except for the
+// unserved groups.
+func (in *Inputs) decisionView(unserved map[string]bool) fsm.PlacementView {
 	v := in.View()
 	if in.ConfigPending {
-		DropCheckResults(&v)
+		DropCheckResults(v, unserved)
 	}
-	v.Pending = in.ConfigPending || in.ReportsPending || len(in.Proposed) > 0
+	// Pending would also hold back the groups that follow an unserved one, and a move because of its weights.
+	v.Pending = in.ConfigPending && len(unserved) == 0 || in.PeerAhead || len(in.Proposed) > 0
 	return v
 }
 
@@ -102,11 +108,13 @@ func (d *Decision) withhold(objectionTo func(fsm.Assign) Objection) {
 	d.Moves = made
 }
 
-// objectionTo returns why it is too early for the move a, or zero.
-func (in *Inputs) objectionTo(a fsm.Assign) Objection {
+// objectionTo returns why it is too early for the move a, or zero. isUnserved means that the group cannot
+// wait for the nodes to agree on the configuration.
+func (in *Inputs) objectionTo(a fsm.Assign, isUnserved bool) Objection {
+	isFirst := in.Owner(a.Group).IsZero()
 	switch {
-	case (in.ConfigPending || in.ReportsPending) && a.Reason.OwnerKeepsServing(),
-		in.ConfigPending && in.Owner(a.Group).IsZero():
+	case in.ConfigPending && !isUnserved && (isFirst || isOptional(a.Reason)),
+		in.PeerAhead && a.Reason.OwnerKeepsServing():
 		return ConfigPending // the move is not urgent, and a second one might soon follow
 	case in.AwaitsChecks[a.Group] && (in.IsNew(a.Group) || a.Reason.OwnerKeepsServing()):
 		return ChecksPending
@@ -116,6 +124,11 @@ func (in *Inputs) objectionTo(a fsm.Assign) Objection {
 		return TargetUninformed
 	}
 	return 0
+}
+
+// isOptional reports whether a group that does not move for the reason r stays up.
+func isOptional(r fsm.Reason) bool {
+	return r.OwnerKeepsServing() || r == fsm.ReasonPreempt || r == fsm.ReasonAffinity || r == fsm.ReasonAntiAffinity
 }
 
 // IsFailover reports whether a group that moves for the reason r has lost its owner.

@@ -72,6 +72,9 @@ func (e *evidence) objectionTo(a fsm.Assign) Objection {
 	if !e.Nodes[ownerID].Heard {
 		return 0 // the owner's report is outdated, and would block the move indefinitely
 	}
+	if n := e.nodeViews[ownerID]; n.NoAddress[a.Group] && !n.Failing[a.Group] {
+		return 0 // the group should move whatever the weighted health checks say
+	}
 	owner := e.Nodes[ownerID].Reports[a.Group].Checks
 	if owner.Trend == election.TrendUnsettled {
 		return OwnerUnsettled

@@ -65,7 +65,8 @@ func (in *Inputs) addObstacles(c *fsm.Candidate, e *fsm.Explanation, isDetailed 
 			if text := describeObstacle(o, e.Group, isDetailed); !slices.Contains(why, text) {
 				why = append(why, text)
 			}
-			if o.Unfit != 0 && o.Effect >= eligibility.Failing && !slices.Contains(c.Unfit, o.Name) {
+			isListed := o.Effect >= eligibility.Failing || o.Effect == eligibility.LacksAddress
+			if o.Unfit != 0 && isListed && !slices.Contains(c.Unfit, o.Name) {
 				c.Unfit = append(c.Unfit, o.Name)
 			}
 		}

@@ -20,13 +20,12 @@ func (s *NodeState) HasNoOtherCandidate(group string) bool {
 // CanTakeOver reports whether node n is known to be a healthy candidate for the group. That is stricter
 // than placement, which also accepts a failing node as the last resort. It ignores reports that
 // n made before it applied the group's current assignment, because n may have been the owner then.
-// An owner's report can hide a problem: it mentions that the owner lacks an address of its own only if
-// a better node exists.
 func (s *NodeState) CanTakeOver(g fsm.Group, n fsm.Node) bool {
 	p := s.Peer(n.ID)
 	if !eligibility.IsAllowed(s.State, n, &g) || p.Applied < s.State.Assignments[g.Name].Epoch {
 		return false
 	}
-	reason := eligibility.Of(p.Groups[g.Name].Unfit)
-	return !p.Health.Stopping && s.ReceivesFrom(n.ID) && !reason.Disqualifies()
+	report := p.Groups[g.Name]
+	hasFault := eligibility.Of(report.Unfit).Disqualifies() || report.LacksAddress()
+	return !p.Health.Stopping && s.ReceivesFrom(n.ID) && !hasFault
 }

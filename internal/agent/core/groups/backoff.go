@@ -190,7 +190,7 @@ func (b *serviceBackoff) wouldInterruptOwner() bool {
 	if !ok {
 		return false
 	}
-	isFailing := eligibility.Of(r.Unfit).Disqualifies()
+	isFailing := eligibility.Of(r.Unfit).Disqualifies() || r.LacksAddress()
 	return isFailing || slices.ContainsFunc(b.together, func(other *groupEnv) bool {
 		owner := other.assignment().Owner
 		return !owner.IsZero() && owner != b.assignment().Owner

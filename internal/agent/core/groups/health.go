@@ -111,8 +111,24 @@ func (h *groupHealth) isPending() bool {
 	return health.anyPending && len(health.failing) == 0
 }
 
-// delaysTakeover reports whether this node, the owner, must wait for a first result; see presumesPass.
-func (h *groupHealth) delaysTakeover() bool { return h.isPending() && len(h.status().pending) > 0 }
+// delaysTakeover reports whether this node, the owner, must not bring the VIPs up yet. With when_all_fail:
+// release, that takes a pass of every health check and tracked interface of weight zero. An assignment does not
+// imply that, because it may date from before a restart. Owner-only health checks can pass only later.
+func (h *groupHealth) delaysTakeover() bool {
+	if h.presumesPass() {
+		return false
+	}
+	health := h.status()
+	if h.def.WhenAllFail != fsm.AllFailRelease {
+		return len(health.pending) > 0 && len(health.failing) == 0
+	}
+	checks := &h.groups.healthChecks
+	hasYetToPass := func(name string) bool {
+		def := checks.defs[name]
+		return def != nil && def.Weight == 0 && !def.OwnerOnly && !checks.results[name].Pass
+	}
+	return h.shared.Self.Role != fsm.Witness && (health.downInterfaces > 0 || slices.ContainsFunc(h.def.Checks, hasYetToPass))
+}
 
 // isFalling reports whether r is the result of a weighted health check whose latest run has failed,
 // but that still counts as passing. def may be nil.

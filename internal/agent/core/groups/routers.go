@@ -111,7 +111,7 @@ func (r *groupRouters) addrsToProbe(addrs []vipctl.Address) []vipctl.Address {
 // hasYielded reports whether this node has the lease and only VRRP routers outside the cluster keep
 // it from serving the group's VIPs. The lease renewal reports this so that the leader does not
 // reassign the group. Another owner would yield too, or might not receive the adverts that this
-// node receives. The wait for a health check's first result counts too, because the leader limits that
+// node receives. The wait for a health check to pass counts too, because the leader ends that
 // wait by itself.
 func (g *group) hasYielded() bool {
 	if g.lifecycle.phase != waiting || g.vrrp.blockReason() == "" && !g.health.delaysTakeover() {

@@ -26,7 +26,6 @@ func (c *Controller) isPeerAhead() bool {
 // trackPeerAhead records since when a peer has been ahead of this node.
 func (c *Controller) trackPeerAhead() {
 	switch {
-	case c.areChecksPending(): // the leader is waiting anyway
 	case !c.anyPeerApplied(c.isUnapplied):
 		c.peerAheadSince = 0
 	case c.peerAheadSince == 0:
@@ -48,6 +47,5 @@ func (c *Controller) isDocumentRecent() bool {
 }
 
 // areChecksPending reports whether some nodes might still lack the first result of a new health
-// check. Nodes get that result at different times, and placement would mistake the first node to
-// have it for the best owner.
+// check. Nodes get that result at different times, which must not restart their preempt delays.
 func (c *Controller) areChecksPending() bool { return c.newChecks && c.isDocumentRecent() }

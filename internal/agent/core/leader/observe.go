@@ -15,7 +15,7 @@ func (c *Controller) Observe() *placement.Inputs {
 	in.Uninformed = !c.shared.CanDetectFailures(c.shared.Now)
 	ownReports := in.Nodes[in.Self].Reports
 	for group, r := range ownReports {
-		if r.Unfit != 0 {
+		if r.Unfit != 0 || r.LacksAddress() {
 			r.Cause = c.Local.IneligibleReason(group)
 			ownReports[group] = r
 		}

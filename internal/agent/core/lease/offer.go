@@ -119,10 +119,13 @@ func (m *Manager) undeliveredGroups() (names []string) {
 	return names
 }
 
-// failsHealthCheck reports whether this host serves the group with the state g despite a failure that
-// would justify a move.
+// failsHealthCheck reports whether this host has the group with the state g despite a failure that would
+// justify a move. It serves the group, or waits for the health check to pass before it does.
 func failsHealthCheck(g election.GroupState) bool {
 	isFailing := g.Unfit == election.UnfitCheckFailed || g.Unfit == election.UnfitBackoff
+	if g.Phase == election.PhaseYielded {
+		return (isFailing || g.Unfit == election.UnfitRoleCheckFailed) && !g.Checks.Pending
+	}
 	return g.Phase == election.PhaseServing && isFailing && g.Checks.Trend != election.TrendUnsettled
 }
 
@@ -146,9 +149,10 @@ func (m *Manager) wouldServeBetter(id fsm.InstanceID, own election.GroupState) b
 	if !isAllowed || report.Checks.OtherRole || report.Epoch > own.Epoch {
 		return false
 	}
-	if own.Phase == election.PhaseServing {
+	if failsHealthCheck(own) {
 		// This is stricter than placement, because the group may not come back during the cut.
-		return !eligibility.Of(report.Unfit).MayPreventService() && report.Checks.Trend != election.TrendDoubtful
+		hasFault := eligibility.Of(report.Unfit).MayPreventService() || report.NoAdverts
+		return !hasFault && report.Checks.Trend != election.TrendDoubtful
 	}
 	return report.Unfit.MayServe()
 }

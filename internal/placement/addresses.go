@@ -1,0 +1,103 @@
+package placement
+
+import (
+	"slices"
+
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/eligibility"
+	"github.com/quorate/quorate/internal/util/mapsx"
+	"github.com/quorate/quorate/internal/util/slicesx"
+)
+
+// This file decides when the lack of an address of its own counts against a node. The VIPs may serve all
+// clients without that address. Its loss must therefore not outweigh a health check, split groups that are
+// together, or take a group down.
+
+// LacksAddress reports whether the node lacks an address of its own for the group.
+func (r Report) LacksAddress() bool { return r.NoAddress || r.NoAdverts }
+
+// compareAddresses sets NoAddress and NoAdverts in the views of the nodes. The rest of v must be complete.
+func (in *Inputs) compareAddresses(v fsm.PlacementView) {
+	if !in.anyReport(Report.LacksAddress) {
+		return
+	}
+	for _, set := range in.affinitySets() {
+		var sound []fsm.NodeView
+		lacking := map[fsm.InstanceID][]*fsm.Group{}
+		for id := range in.Nodes {
+			isUnsound := func(g *fsm.Group) bool { return !in.isSound(v, g, id) }
+			if groups := in.groupsWithoutAddress(set, id); len(groups) > 0 {
+				lacking[id] = groups
+			} else if !slices.ContainsFunc(set, isUnsound) {
+				sound = append(sound, v.Nodes[id])
+			}
+		}
+		for id, groups := range lacking {
+			n := v.Nodes[id]
+			isOutdone := slices.ContainsFunc(sound, func(other fsm.NodeView) bool {
+				hasWorseWeights := func(g *fsm.Group) bool { return other.Adjust[g.Name] < n.Adjust[g.Name] }
+				return !slices.ContainsFunc(set, hasWorseWeights)
+			})
+			for _, g := range groups {
+				if isOutdone {
+					mapsx.Set(&n.NoAddress, g.Name, true)
+				}
+				if in.Nodes[id].Reports[g.Name].NoAdverts && in.ownerSendsAdverts(g) {
+					mapsx.Set(&n.NoAdverts, g.Name, true)
+				}
+			}
+			v.Nodes[id] = n
+		}
+	}
+}
+
+// groupsWithoutAddress returns the groups in set for which a node lacks an address.
+//
+// A node forgets its lost addresses when an operator moves one of these groups to it. The result anticipates
+// that, or the groups would move back before the node's next report.
+func (in *Inputs) groupsWithoutAddress(set []*fsm.Group, id fsm.InstanceID) []*fsm.Group {
+	node := in.Nodes[id]
+	willForget := slices.ContainsFunc(set, func(g *fsm.Group) bool {
+		a := in.State.Assignments[g.Name]
+		return a.Owner == id && a.Reason == fsm.ReasonMove && node.Applied < a.Epoch
+	})
+	return slicesx.Filter(set, func(g *fsm.Group) bool {
+		r := node.Reports[g.Name]
+		return r.NoAdverts || r.NoAddress && !willForget
+	})
+}
+
+// isSound reports whether a node has no fault for g in the view v. It must be eligible, or else own g,
+// which it keeps even while it is drained.
+func (in *Inputs) isSound(v fsm.PlacementView, g *fsm.Group, id fsm.InstanceID) bool {
+	if in.Owner(g.Name) != id {
+		return fsm.Eligible(in.State, v, g, id)
+	}
+	return in.ownerKeepsServing(g) && !eligibility.Of(in.Nodes[id].Reports[g.Name].Unfit).Disqualifies()
+}
+
+// ownerKeepsServing reports whether g has an owner that serves it until it moves, healthy or not.
+func (in *Inputs) ownerKeepsServing(g *fsm.Group) bool {
+	owner := in.Nodes[in.Owner(g.Name)]
+	r := owner.Reports[g.Name]
+	o := eligibility.Obstacle{Reason: eligibility.Of(r.Unfit), Group: g}
+	givesUp := o.Effect == eligibility.Excluded || o.IsExcludedByRelease() || r.StartFailed
+	return owner.Alive && !owner.Stopping && !in.Overdue[g.Name] && !givesUp
+}
+
+// ownerSendsAdverts reports whether the owner of g keeps the external VRRP routers from taking over.
+func (in *Inputs) ownerSendsAdverts(g *fsm.Group) bool {
+	return g.VRRP.ID != 0 && in.ownerKeepsServing(g) && !in.Nodes[in.Owner(g.Name)].Reports[g.Name].NoAdverts
+}
+
+// anyReport reports whether match is true for any report of any node.
+func (in *Inputs) anyReport(match func(Report) bool) bool {
+	for _, n := range in.Nodes {
+		for _, r := range n.Reports {
+			if match(r) {
+				return true
+			}
+		}
+	}
+	return false
+}

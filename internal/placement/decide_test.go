@@ -1,0 +1,134 @@
+package placement_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/placement"
+)
+
+// reports holds what the nodes n1, n2 and n3 report about the group web.
+type reports [3]placement.Report
+
+// inputsWith returns the inputs of a cluster in which n2 owns the group web. edit may change the group.
+func inputsWith(t *testing.T, all reports, edit func(*fsm.Group)) *placement.Inputs {
+	c := settledCluster(t, serving)
+	in := c.Core.Controller.Inputs()
+	state := *in.State
+	g := state.Document.Groups[0]
+	g.VRRP = fsm.VRRP{}
+	if edit != nil {
+		edit(&g)
+	}
+	state.Document.Groups = []fsm.Group{g}
+	in.State = &state
+	for i, r := range all {
+		n := in.Nodes[c.Nodes[i].ID]
+		n.Reports = map[string]placement.Report{"web": r}
+		in.Nodes[c.Nodes[i].ID] = n
+	}
+	return in
+}
+
+// targets returns the new owners that Decide chooses. It writes "none" for a release.
+func targets(in *placement.Inputs) string {
+	var names []string
+	for _, a := range placement.Decide(in).Moves {
+		if a.Owner.IsZero() {
+			names = append(names, "none")
+		} else {
+			names = append(names, in.State.NameOf(a.Owner))
+		}
+	}
+	return strings.Join(names, " ")
+}
+
+func changeNode(in *placement.Inputs, name string, change func(*placement.Node)) {
+	node, _ := in.State.NodeByName(name)
+	n := in.Nodes[node.ID]
+	change(&n)
+	in.Nodes[node.ID] = n
+}
+
+var (
+	healthy   = placement.Report{}
+	noAddress = placement.Report{NoAddress: true}
+	noAdverts = placement.Report{NoAddress: true, NoAdverts: true}
+	failing   = placement.Report{Unfit: election.UnfitCheckFailed}
+	lowered   = placement.Report{Adjust: -20}
+	noCarrier = placement.Report{Unfit: election.UnfitNoCarrier}
+	replica   = placement.Report{Unfit: election.UnfitRoleCheckFailed, OtherRole: true}
+)
+
+func withVRRP(g *fsm.Group)    { g.VRRP.ID = 51 }
+func withRelease(g *fsm.Group) { g.WhenAllFail = fsm.AllFailRelease }
+
+func TestLostAddressCountsOnlyAgainstABetterNode(t *testing.T) {
+	// A weighted health check that keeps failing on all nodes holds no other move back.
+	stuck := placement.Report{Adjust: -20, Checks: election.CheckReport{Trend: election.TrendDoubtful, Subject: 1}}
+	stuckOwner := placement.Report{Adjust: -20, NoAddress: true,
+		Checks: election.CheckReport{Trend: election.TrendFailing, Subject: 1}}
+	for name, tt := range map[string]struct {
+		reports reports
+		edit    func(*fsm.Group)
+		want    string
+	}{
+		"a sound node comes first":          {reports{noAddress, noAddress, healthy}, nil, "n3"},
+		"no node has its address":           {reports{noAddress, noAddress, noAddress}, withRelease, ""},
+		"the others have worse weights":     {reports{lowered, noAddress, lowered}, nil, ""},
+		"the others have the same weights":  {reports{stuck, stuckOwner, stuck}, nil, "n1"},
+		"the others are replicas":           {reports{replica, noAddress, replica}, withRelease, ""},
+		"the owner's service is dead":       {reports{failing, failing, noAddress}, nil, "n3"},
+		"the owner's weights are lowered":   {reports{lowered, lowered, noAddress}, nil, "n3"},
+		"the owner sends adverts":           {reports{noAdverts, failing, noAdverts}, withVRRP, ""},
+		"the owner has lost its carrier":    {reports{failing, noCarrier, noAdverts}, withVRRP, "n3"},
+		"the adverts use another interface": {reports{failing, failing, noAddress}, withVRRP, "n3"},
+	} {
+		if got := targets(inputsWith(t, tt.reports, tt.edit)); got != tt.want {
+			t.Errorf("if %s, the group moves to %q, want %q", name, got, tt.want)
+		}
+	}
+}
+
+// The node forgets the loss when it applies the move, and its report from before must not undo the move.
+func TestManualMoveOutlastsOldReportOfLostAddress(t *testing.T) {
+	in := inputsWith(t, reports{healthy, noAddress, healthy}, nil)
+	a := in.State.Assignments["web"]
+	a.Reason = fsm.ReasonMove
+	in.State.Assignments = map[string]fsm.Assignment{"web": a}
+	for applied, want := range map[uint64]string{a.Epoch - 1: "", a.Epoch: "n1"} {
+		changeNode(in, "n2", func(n *placement.Node) { n.Applied = applied })
+		if got := targets(in); got != want {
+			t.Errorf("with a report at index %d and a move at %d, the group moves to %q, want %q", applied, a.Epoch, got, want)
+		}
+	}
+}
+
+// While n3 lags behind a new configuration, a move waits only if the owner is of use to the clients.
+func TestUnservedGroupDoesNotWaitForConfiguration(t *testing.T) {
+	unsettled := failing
+	unsettled.Checks.Trend = election.TrendUnsettled
+	pending := failing
+	pending.Checks.Pending = true
+	for name, tt := range map[string]struct {
+		owner     placement.Report
+		ownerLags bool
+		want      string
+	}{
+		"has lost the role":              {owner: replica, want: "n1"},
+		"fails a health check":           {owner: failing, want: "n1"},
+		"has failed only once":           {owner: unsettled},
+		"has no result yet":              {owner: pending},
+		"reports on the earlier version": {owner: failing, ownerLags: true},
+	} {
+		in := inputsWith(t, reports{healthy, tt.owner, healthy}, withRelease)
+		in.ConfigPending = true
+		changeNode(in, "n3", func(n *placement.Node) { n.LacksConfig = true })
+		changeNode(in, "n2", func(n *placement.Node) { n.LacksConfig = tt.ownerLags })
+		if got := targets(in); got != tt.want {
+			t.Errorf("if the owner %s, the group moves to %q, want %q", name, got, tt.want)
+		}
+	}
+}
