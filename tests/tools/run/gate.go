@@ -117,7 +117,7 @@ func gateSimulatorSteps() ([]step, error) {
 			only:     slices.Concat(searches, simTests),
 			packages: []string{simPackage},
 			// make test has run at most the first 48 seeds of each search.
-			flags: []string{"-first", "48", "-seeds", "48", "-regressions"},
+			flags: []string{"-first", "48", "-seeds", "48", "-regressions", "-conditions", "2"},
 		},
 		{
 			name:     "mutants",
