@@ -167,7 +167,8 @@ vips:
     #   254; default: 0)
     track_interfaces: []
     # The behaviour when the health checks fail on every node: keep the group on its owner, or take
-    # the VIPs down until a node is healthy. (keep or release; default: keep)
+    # the VIPs down until a node is healthy. (keep or release; default: keep, or release with an
+    # unweighted selects_role check)
     when_all_fail: keep
     # The owner's behaviour when it loses quorum: release the VIPs, or hold them without a lease,
     # which risks split brain. (release or hold; default: release)
@@ -355,7 +356,7 @@ checks:
     weight: 0
     # The health check selects a role, such as the primary of a database, so a failure on a standby
     # node is normal and causes no warning. With a weight, the key changes only that, and not the
-    # placement. (not with owner_only; default: false)
+    # placement or the default of when_all_fail. (not with owner_only; default: false)
     # selects_role: true
     # Run the health check only on the node that holds the group, for a service that the active hook
     # starts. After a failure the group moves, or else the service restarts in place. (used by one

@@ -300,3 +300,27 @@ func TestValidationErrors(t *testing.T) {
 		t.Errorf("validationErrors() = %q with %#v, want n2: f.yaml:3 with %#v", err, got, want)
 	}
 }
+
+// A stored keep differs from the default of a group with a role check. A restore must preserve it,
+// and a diff must name both values.
+func TestStoredKeepWithRoleCheck(t *testing.T) {
+	parse := func(keys string) fsm.Document {
+		return mustParse(t, "vips: {db: {addresses: [10.0.0.1/24], checks: [primary]"+keys+"}}\n"+
+			"checks: {primary: {process: a, selects_role: true}}")
+	}
+	for _, value := range []fsm.AllFailPolicy{0, fsm.AllFailKeep} {
+		stored := parse("")
+		stored.Groups[0].WhenAllFail = value
+		restored := must.Get(sanitizeSnapshotDocument(stored))(t)
+		if got := restored.Groups[0].WhenAllFail; got != fsm.AllFailKeep {
+			t.Errorf("when_all_fail after restoring the stored value %d = %s, want keep", value, got)
+		}
+		if got := Diff(stored, parse(", when_all_fail: keep")); got != "" {
+			t.Errorf("Diff(stored value %d, file with keep) = %q, want no difference", value, got)
+		}
+		const want = "-    when_all_fail: keep\n+    when_all_fail: release\n"
+		if got := Diff(stored, parse("")); !strings.HasSuffix(got, want) {
+			t.Errorf("Diff(stored value %d, file without the key) = %q, want it to end with %q", value, got, want)
+		}
+	}
+}

@@ -54,7 +54,7 @@ func renderSections(ctx context.Context, d fsm.Document) map[string]string {
 		if ctx.Err() != nil {
 			return out
 		}
-		out["vips."+g.Name] = string(config.RenderDocument(fsm.Document{Groups: []fsm.Group{g}}))
+		out["vips."+g.Name] = string(config.RenderGroup(g, d.Checks))
 	}
 	for _, c := range d.Checks {
 		if ctx.Err() != nil {

@@ -98,7 +98,7 @@ func (k *key) docSentence() string { return strings.ToUpper(k.doc[:1]) + k.doc[1
 // describeDefault returns the key's default as human-readable text, or "" if there is none.
 func (k *key) describeDefault() string {
 	if k.def == "" && len(k.choices) > 0 {
-		return k.choiceNames()[0]
+		return cmp.Or(k.defaultText, k.choiceNames()[0])
 	}
 	return cmp.Or(k.def, k.defaultText)
 }

@@ -132,10 +132,14 @@ func (c *checker) checkHooks(v *value, h *fsm.Hooks) {
 // resolveDependentKeys sets the fields whose values depend on several keys. It must run before
 // checkDocumentRules.
 func (c *checker) resolveDependentKeys() {
+	roles := findRoleChecks(c.cfg.Document.Checks)
 	for i, group := range c.root.child("vips").items {
 		g := &c.cfg.Document.Groups[i]
 		if c.root.child("checks").state == stateInvalid {
 			g.Checks = nil // the checks section is invalid, so references to it cannot be verified
+		}
+		if c.election != ElectVRRP && group.child("when_all_fail").isAbsent() && roles.anyUsedBy(g) {
+			g.WhenAllFail = fsm.AllFailRelease
 		}
 		if v := group.child("vrrp"); v.isValid() {
 			c.checkVRRPPriority(v, &g.VRRP)

@@ -68,7 +68,7 @@ type key struct {
 	// stored as a nonzero value: a cluster below the key's format version would reject every file.
 	def string
 	// defaultText describes a default that is not a literal value. It is only documentation, and
-	// leaves the field of an omitted key zero.
+	// leaves the field of an omitted key zero, or at the first choice of an enum.
 	defaultText string
 	// defaultFunc computes a default that depends on the election mode or on preceding keys.
 	defaultFunc func(section any, e Election) any

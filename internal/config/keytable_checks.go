@@ -129,7 +129,8 @@ var checkKeys = &section{
 			example:      "true",
 			commentedOut: true,
 			doc: "the health check selects a role, such as the primary of a database, so a failure on a standby node " +
-				"is normal and causes no warning. With a weight, the key changes only that, and not the placement",
+				"is normal and causes no warning. With a weight, the key changes only that, and not the placement or " +
+				"the default of when_all_fail",
 		},
 		{
 			name:         "owner_only",

@@ -129,6 +129,7 @@ var groupKeys = &section{path: "vips.NAME", foreignKeyHints: map[string]string{
 		name:        "when_all_fail",
 		kind:        kindEnum,
 		choices:     choiceList(fsm.AllFailKeep, fsm.AllFailRelease),
+		defaultText: "keep, or release with an unweighted selects_role check", // see roleChecks
 		clusterOnly: "a VRRP router does not know the health of the other routers",
 		example:     "keep",
 		doc: "the behaviour when the health checks fail on every node: keep the group on its owner, or take the " +

@@ -185,7 +185,7 @@ func (k *key) referenceDefault() string {
 	switch {
 	case k.requiredHint != "":
 		return "required"
-	case k.def != "" || len(k.choices) > 0:
+	case k.def != "" || len(k.choices) > 0 && k.defaultText == "":
 		return codeSpan(k.describeDefault())
 	case k.alwaysDefaults:
 		return k.nested.link("see its keys")

@@ -2,6 +2,7 @@ package config
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"maps"
 	"reflect"
@@ -19,15 +20,18 @@ import (
 // setting for the key. For example, with ElectVRRP a zero Preempt is written as preempt: false,
 // because VRRP preempts by default.
 //
+// For a group with an unweighted role check, when_all_fail is always written. Its default there
+// differs between versions, and the file may be read by another version.
+//
 // With ElectVRRP one file can serve several nodes. If a group's VRRP.Priority is zero, Render
 // writes the group's Priority map, which standalone routers do not otherwise use, as vrrp.priority
 // by node name.
-func Render(c Config) []byte { return renderFile(c, c.Cluster != "") }
+func Render(c Config) []byte {
+	r := renderer{election: c.Election, alwaysVIPs: c.Cluster != "", roles: findRoleChecks(c.Document.Checks)}
+	return r.renderFile(c)
+}
 
-// renderFile renders c as YAML. If alwaysVIPs is set, it writes the vips key even if there are no
-// groups, for parsers that require the key.
-func renderFile(c Config, alwaysVIPs bool) []byte {
-	r := renderer{c.Election, alwaysVIPs}
+func (r renderer) renderFile(c Config) []byte {
 	var b bytes.Buffer
 	e, err := yaml.NewDumper(&b, yaml.WithV4Defaults(), yaml.WithLineWidth(-1))
 	if err == nil {
@@ -63,12 +67,23 @@ func addComments(file *yaml.Node) {
 // RenderDocument returns doc as YAML that ParseDocument accepts, omitting defaults. Parsing the
 // output yields an equal configuration, except for Revision and MaxHold, which have no YAML keys.
 // The output contains the VRRP passwords.
-func RenderDocument(doc fsm.Document) []byte { return renderFile(Config{Document: doc}, true) }
+func RenderDocument(doc fsm.Document) []byte {
+	r := renderer{alwaysVIPs: true, roles: findRoleChecks(doc.Checks)}
+	return r.renderFile(Config{Document: doc})
+}
+
+// RenderGroup returns a vips section that contains only g, written as RenderDocument would write it
+// in a configuration with these health checks.
+func RenderGroup(g fsm.Group, checks []fsm.Check) []byte {
+	r := renderer{roles: findRoleChecks(checks)}
+	return r.renderFile(Config{Document: fsm.Document{Groups: []fsm.Group{g}}})
+}
 
 // A renderer converts structs to YAML nodes according to the key table.
 type renderer struct {
 	election   Election
-	alwaysVIPs bool
+	alwaysVIPs bool // write the vips key even if there are no groups, for parsers that require it
+	roles      roleChecks
 }
 
 func (r renderer) renderSection(s *section, src reflect.Value) *yaml.Node {
@@ -91,6 +106,11 @@ func (r renderer) renderSection(s *section, src reflect.Value) *yaml.Node {
 // renderValue returns the YAML node for key k of the section struct src, or nil if the key is unset
 // or has its default.
 func (r renderer) renderValue(k *key, src reflect.Value) *yaml.Node {
+	if k.name == "when_all_fail" {
+		if g := src.Interface().(fsm.Group); r.roles.anyUsedBy(&g) {
+			return valueNode(cmp.Or(g.WhenAllFail, fsm.AllFailKeep))
+		}
+	}
 	v := k.get(src)
 	switch {
 	case r.alwaysVIPs && k.name == "vips" && v.Len() == 0:

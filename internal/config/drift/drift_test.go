@@ -120,3 +120,24 @@ func TestSaveAndLoad(t *testing.T) {
 		t.Errorf("Load(damaged file) = %+v, %v; want the zero baseline and an error", b, err)
 	}
 }
+
+// A cluster can have stored keep for a group with a role check although no file has the key, if an
+// earlier version read the file.
+func TestCompareWithStoredKeep(t *testing.T) {
+	parse := func(keys string) fsm.Document {
+		text := "vips: {db: {addresses: [10.0.0.1/24], checks: [primary]" + keys + "}}\n" +
+			"checks: {primary: {process: a, selects_role: true}}"
+		return must.Get(config.ParseDocument("quorate.yaml", []byte(text)))(t)
+	}
+	for _, stored := range []fsm.AllFailPolicy{0, fsm.AllFailKeep} {
+		st := &fsm.State{Level: fsm.Level, Cluster: fsm.ClusterID{1}, Document: parse("")}
+		st.Document.Revision = 1
+		st.Document.Groups[0].WhenAllFail = stored
+		baseline := Baseline{st.Cluster, 1, st.Document}
+		for keys, want := range map[string]bool{"": true, ", when_all_fail: release": true, ", when_all_fail: keep": false} {
+			if edited, _ := Compare(parse(keys), st, baseline); edited != want {
+				t.Errorf("Compare(file with %q, stored value %d) = edited %v, want %v", keys, stored, edited, want)
+			}
+		}
+	}
+}
