@@ -42,12 +42,11 @@ type Host interface {
 	// result means that every address was verified to be absent and that the routes and rules are
 	// removed too.
 	Remove(r core.Resources) error
-	// Reconcile reads the host's state once, reinstalls any missing part of want, and refreshes the
-	// address lifetimes that are due. It calls lifetime immediately before each write to get the
-	// lifetime to use. The result also lists the addresses in vips that are marked as installed by
-	// this daemon but are not in want, and the addresses that other software has configured.
-	Reconcile(want []core.Desired, vips []netip.Addr,
-		lifetime func(until election.Instant) time.Duration) core.ReconcileResult
+	// Reconcile reads the host's state once, reinstalls any missing part of req.Want, and refreshes
+	// the address lifetimes that are due. It calls lifetime immediately before each write to get the
+	// lifetime to use. The result also lists the addresses in req.VIPs that are marked as installed by
+	// this daemon but are not wanted, and the addresses that other software has configured.
+	Reconcile(req core.Reconcile, lifetime func(until election.Instant) time.Duration) core.ReconcileResult
 	// ResetConnections terminates this host's TCP connections with the given local addresses. The
 	// remote end receives an RST unless the fence drops it. If some connections remain after limit,
 	// the error wraps ErrResetIncomplete.

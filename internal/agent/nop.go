@@ -30,10 +30,8 @@ func (Nop) Install(core.Resources, time.Duration) error { return nil }
 func (Nop) Remove(core.Resources) error                 { return nil }
 
 // Reconcile reports that nothing is missing and that every due lifetime was refreshed.
-func (Nop) Reconcile(
-	want []core.Desired, _ []netip.Addr, _ func(election.Instant) time.Duration,
-) (out core.ReconcileResult) {
-	for _, d := range want {
+func (Nop) Reconcile(req core.Reconcile, _ func(election.Instant) time.Duration) (out core.ReconcileResult) {
+	for _, d := range req.Want {
 		if d.RefreshLifetime {
 			out.Groups = append(out.Groups, core.EnsureResult{Group: d.Group, Gen: d.Gen})
 		}

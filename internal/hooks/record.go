@@ -5,10 +5,12 @@ import (
 	"errors"
 	"io/fs"
 	"log/slog"
+	"net/netip"
 	"os"
 	"sync"
 	"time"
 
+	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/election/durable"
 	"github.com/quorate/quorate/internal/agent/core"
 )
@@ -22,6 +24,32 @@ type storedRecord struct {
 	Own         []string `json:"own,omitempty"`
 	ClusterWide []string `json:"cluster_wide,omitempty"`
 	Unstarted   []string `json:"unstarted,omitempty"`
+	// The remaining fields are those of a core.AddressRecord.
+	Boot          election.BootID         `json:"boot,omitzero"`
+	LostAddresses map[string][]netip.Addr `json:"lost_addresses,omitempty"`
+	HookAddresses map[string][]netip.Addr `json:"hook_addresses,omitempty"`
+}
+
+func newStoredRecord(r core.ServiceRecord) storedRecord {
+	return storedRecord{
+		Index:         r.Index,
+		Own:           r.Own,
+		ClusterWide:   r.ClusterWide,
+		Unstarted:     r.Unstarted,
+		Boot:          r.Addresses.Boot,
+		LostAddresses: r.Addresses.Lost,
+		HookAddresses: r.Addresses.FromHooks,
+	}
+}
+
+func (s storedRecord) record() core.ServiceRecord {
+	return core.ServiceRecord{
+		Index:       s.Index,
+		Own:         s.Own,
+		ClusterWide: s.ClusterWide,
+		Unstarted:   s.Unstarted,
+		Addresses:   core.AddressRecord{Boot: s.Boot, Lost: s.LostAddresses, FromHooks: s.HookAddresses},
+	}
 }
 
 // A RecordFile stores a core.ServiceRecord. It is safe for concurrent use.
@@ -50,10 +78,11 @@ func (f *RecordFile) Load() core.ServiceRecord {
 		err = json.Unmarshal(text, &stored)
 	}
 	if err == nil {
-		return core.ServiceRecord(stored)
+		return stored.record()
 	}
 	if !errors.Is(err, fs.ErrNotExist) {
-		f.log.Warn("cannot read which services may be running; ignoring the file", "file", f.path, "error", err)
+		f.log.Warn("cannot read which services may be running and which addresses are lost; ignoring the file",
+			"file", f.path, "error", err)
 	}
 	return core.ServiceRecord{}
 }
@@ -103,10 +132,11 @@ func (f *RecordFile) takePending() *core.ServiceRecord {
 }
 
 func (f *RecordFile) write(record core.ServiceRecord) {
-	text, _ := json.Marshal(storedRecord(record)) // encoding a storedRecord cannot fail
+	text, _ := json.Marshal(newStoredRecord(record)) // encoding a storedRecord cannot fail
 	err := f.replace(f.path, append(text, '\n'), 0o600)
 	if err != nil && !f.failing {
-		f.log.Warn("cannot store which services may be running", "file", f.path, "error", err)
+		f.log.Warn("cannot store which services may be running and which addresses are lost",
+			"file", f.path, "error", err)
 	}
 	f.failing = err != nil
 	if err != nil {

@@ -3,6 +3,7 @@ package hooks
 import (
 	"io/fs"
 	"log/slog"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"syscall"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
@@ -35,6 +37,20 @@ func TestRecordFormat(t *testing.T) {
 		core.ServiceRecord{Index: 7, Own: []string{"a"}, ClusterWide: []string{"b"}, Unstarted: []string{"c"}})
 	must.Do(t, os.WriteFile(f.path, []byte(`{"index":7,"own":3}`), 0o600))
 	wantRecord(t, f, "of a damaged file", core.ServiceRecord{})
+}
+
+func TestRecordKeepsAddresses(t *testing.T) {
+	f := newRecordFile(t)
+	want := core.ServiceRecord{Index: 7, Addresses: core.AddressRecord{
+		Boot:      election.BootID{1, 2},
+		Lost:      map[string][]netip.Addr{"eth0": {netip.MustParseAddr("192.0.2.1")}},
+		FromHooks: map[string][]netip.Addr{"eth1": {netip.MustParseAddr("198.51.100.1")}},
+	}}
+	f.Save(want)
+	f.Flush()
+	wantRecord(t, f, "after Save", want)
+	must.Do(t, os.WriteFile(f.path, []byte(`{"index":7,"lost_addresses":{"eth0":["192.0"]}}`), 0o600))
+	wantRecord(t, f, "of a file with a damaged address", core.ServiceRecord{})
 }
 
 func TestSaveDoesNotWaitForTheDisk(t *testing.T) {

@@ -52,7 +52,7 @@ func TestRecentlyHadAddress(t *testing.T) {
 			var got bool
 			nstest.Eventually(t, "Reconcile and RecentlyHadAddress finish before the address cache expires", func() bool {
 				began := time.Now()
-				must.Do(t, h.Reconcile(nil, nil, nil).Err)
+				must.Do(t, h.Reconcile(core.Reconcile{}, nil).Err)
 				got = h.RecentlyHadAddress(own)
 				return time.Since(began) < hostAddrsTTL
 			})

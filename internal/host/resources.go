@@ -57,11 +57,9 @@ func (h Host) Remove(res core.Resources) error {
 // Reconcile reconciles the host with the desired state in one pass. It reinstalls missing
 // addresses, routes and rules, restores sysctls, refreshes the lifetimes that are due, and reports
 // orphaned and foreign addresses.
-func (h Host) Reconcile(
-	held []core.Desired, vips []netip.Addr, lifetime func(until election.Instant) time.Duration,
-) core.ReconcileResult {
+func (h Host) Reconcile(req core.Reconcile, lifetime func(until election.Instant) time.Duration) core.ReconcileResult {
 	h.egress.refresh()
-	otherClusters := h.otherClusters.refresh(vips, h.egress.fenceOrNil())
+	otherClusters := h.otherClusters.refresh(req.VIPs, h.egress.fenceOrNil())
 	at := time.Now()
 	h.macs.restoreSysctls(at)
 	v, err := h.Kernel.CachedSnapshot()
@@ -75,11 +73,11 @@ func (h Host) Reconcile(
 	if out.Loopback, err = InspectLoopback(h.Kernel, v); err != nil {
 		return core.ReconcileResult{Err: err}
 	}
-	if out.LostAddress, err = h.cache.ownIPv4.update(v, vips); err != nil {
+	if out.HostIPv4, err = findHostIPv4(v, req.WatchedLinks); err != nil {
 		return core.ReconcileResult{Err: err}
 	}
 	var all []vipctl.Address
-	for _, g := range held {
+	for _, g := range req.Want {
 		at := h.macs.locate(g.Addrs)
 		all = append(all, at...)
 		missing, err := findMissing(v, g.Resources, at)
@@ -92,12 +90,12 @@ func (h Host) Reconcile(
 		}
 		out.Groups = append(out.Groups, m)
 	}
-	if out.ManualVIPs, err = findManualVIPs(v, all, vips); err != nil {
+	if out.ManualVIPs, err = findManualVIPs(v, all, req.VIPs); err != nil {
 		return core.ReconcileResult{Err: err}
 	}
 	// Orphans are addresses that this daemon installed, but that it no longer holds or that are on
 	// the wrong interface.
-	orphans, err := v.UnwantedAddresses(vips, all)
+	orphans, err := v.UnwantedAddresses(req.VIPs, all)
 	out.Orphans = slices.DeleteFunc(toAddresses(orphans), h.macs.managesLinkLocal)
 	out.Err = err
 	if err == nil {

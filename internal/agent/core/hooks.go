@@ -66,6 +66,8 @@ type ServiceRecord struct {
 	Own, ClusterWide []string
 	// The host serves the group, but its before_active hook was added later and has not run.
 	Unstarted []string
+	// Addresses is stored with the services, but is independent of them and of Index.
+	Addresses AddressRecord
 }
 
 type (

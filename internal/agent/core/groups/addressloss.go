@@ -1,16 +1,19 @@
 package groups
 
 import (
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 // An interface can keep its carrier and lose the host's own address, as after `nmcli con down` or when a
 // DHCP lease expires. The routes to the clients disappear with that address, and VRRP adverts lack a
-// source. This file tracks such losses, and ownaddress.go says which groups they affect.
+// source. addresshistory.go decides what is a loss, this file decides from when and until when it counts,
+// and ownaddress.go says which groups it affects.
 
 const (
 	// ownerLossGrace is how long an owner's address must be missing before its groups move. Network managers
@@ -50,7 +53,112 @@ func (l addressLoss) next(now election.Instant, isMissing bool) addressLoss {
 	return l
 }
 
-// trackAddressLosses processes core.ReconcileResult.LostAddress.
+// An addressWatch follows the host's own IPv4 addresses from one reconciliation to the next.
+type addressWatch struct {
+	history addressHistory
+	record  core.AddressRecord // the part of history that belongs on disk
+	// When the last successful reconciliation was requested; zero before the first. An address that it
+	// did not find has appeared since then.
+	observedAt election.Instant
+	// When a before_active or active hook of any group last finished.
+	startHookEndedAt election.Instant
+}
+
+// restoreAddressLosses continues the losses that a previous run has recorded in this boot. They count at
+// once, because a node that preempts would take its groups back during another grace period.
+func (gs *Groups) restoreAddressLosses() {
+	record := gs.shared.ServiceRecord.Addresses
+	if record.Boot != gs.shared.Boot {
+		return
+	}
+	gs.addresses = addressWatch{history: restoreAddressHistory(record), record: record}
+	longAgo := gs.shared.StartedAt.Add(-ownerLossGrace)
+	for link := range record.Lost {
+		gs.addressLosses[link] = addressLoss{
+			firstSeenAt:      longAgo,
+			lastSeenAt:       longAgo,
+			countsForOwner:   true,
+			countsForStandby: true,
+		}
+	}
+}
+
+// observeAddresses processes core.ReconcileResult.HostIPv4.
+func (gs *Groups) observeAddresses(links map[string]core.LinkIPv4) {
+	w := &gs.addresses
+	w.history = w.history.next(addressObservation{
+		links:         links,
+		vips:          gs.reconciliation.vips,
+		isInUse:       gs.isLinkInUse,
+		mayBeFromHook: gs.mayHookHaveAddedAddress,
+	})
+	w.observedAt = gs.reconciliation.startedAt
+	gs.updateAddressRecord()
+	gs.trackAddressLosses(w.history.lost)
+}
+
+// mayHookHaveAddedAddress reports whether an address that has just appeared on an interface may come and go
+// with a group. That is so if this node has held a group on the interface since the previous
+// reconciliation, or has run a start hook of any group, since a hook can change every interface.
+func (gs *Groups) mayHookHaveAddedAddress(link string) bool {
+	since := gs.addresses.observedAt
+	if since == 0 {
+		return false
+	}
+	if gs.addresses.startHookEndedAt >= since {
+		return true
+	}
+	for _, g := range gs.table.all() {
+		wasHeld := g.lifecycle.isOpen() || g.lifecycle.closedAt >= since
+		if wasHeld && g.resolved.hasVIPOn(link) || g.hooks.isStarting() {
+			return true
+		}
+	}
+	return false
+}
+
+// forgetAddressLosses is called when an operator has moved the group to this node, and has thereby declared
+// that the node can serve it as it is. That includes the groups that must follow it.
+func (g *group) forgetAddressLosses() {
+	gs := g.groups
+	carriesVIPs := func(link string) bool {
+		return slices.ContainsFunc(g.backoff.together, func(other *groupEnv) bool {
+			return gs.table.byName[other.name].resolved.hasVIPOn(link)
+		})
+	}
+	links := slicesx.Filter(slices.Sorted(maps.Keys(gs.addressLosses)), carriesVIPs)
+	if len(links) == 0 {
+		return
+	}
+	for _, link := range links {
+		g.LogForGroup(core.Info, "forgetting the loss of the host's own IPv4 address after a manual move", "link", link)
+		delete(gs.addressLosses, link)
+		gs.addresses.history.forgetLoss(link)
+	}
+	gs.updateAddressRecord()
+	// The leader decides anyway once all assignments are applied.
+	gs.shared.RenewSoon()
+	gs.MarkAllGroupsDirty()
+}
+
+// updateAddressRecord has the record saved at the end of this step if the history has changed.
+func (gs *Groups) updateAddressRecord() {
+	if gs.shared.Standalone { // a loss has no effect, and the boot is unknown
+		return
+	}
+	record := gs.addresses.history.record(gs.isLinkInUse)
+	if !record.IsZero() {
+		record.Boot = gs.shared.Boot
+	}
+	if !record.Equal(gs.addresses.record) {
+		gs.addresses.record = record
+		gs.record.due = true
+		gs.AnyGroupAdvanced = true
+	}
+}
+
+// trackAddressLosses advances the losses after a reconciliation. lost lists the interfaces that lack the
+// host's address now.
 func (gs *Groups) trackAddressLosses(lost []string) {
 	for _, link := range lost {
 		if _, known := gs.addressLosses[link]; !known {

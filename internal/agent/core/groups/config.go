@@ -168,6 +168,10 @@ func (g *group) applyAssignment() {
 		g.relay.updatePreviousOwners()
 	}
 	g.resetLingeringConnections()
+	isReplayed := a.Epoch <= g.shared.LogAtStart.LastCommand
+	if a.Owner == g.shared.Self.ID && a.Reason == fsm.ReasonMove && !isReplayed {
+		g.forgetAddressLosses()
+	}
 	// Before it runs a before_active hook, the new owner waits for a report that reflects the move.
 	if g.needsLease() && a.Owner == g.shared.Self.ID || g.hasBeforeActive() {
 		g.shared.RenewSoon()

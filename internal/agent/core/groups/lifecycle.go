@@ -26,6 +26,8 @@ type lifecycle struct {
 	routine bool // see group.isRoutine
 	// since is when the group entered the idle, waiting, active or closing phase.
 	since election.Instant
+	// closedAt is when the group last ceased to be open; zero if it never has.
+	closedAt election.Instant
 	// deadline is the lease deadline last written to the fence. It is zero unless the group is
 	// open.
 	deadline election.Instant

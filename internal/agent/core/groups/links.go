@@ -111,6 +111,12 @@ func (r *linkResolution) usesLink(link string) bool {
 		slices.ContainsFunc(r.def.TrackInterfaces, func(t fsm.TrackedInterface) bool { return t.Interface == link })
 }
 
+// hasVIPOn reports whether one of the group's addresses belongs on the interface.
+func (r *linkResolution) hasVIPOn(link string) bool {
+	return slices.ContainsFunc(r.addrs, func(p vipctl.Address) bool { return p.Link == link }) ||
+		slices.ContainsFunc(r.def.Addresses, func(p netip.Prefix) bool { return r.def.InterfaceOf(p.Addr()) == link })
+}
+
 // configuresLink reports whether the cluster configuration names the interface for one of the
 // group's addresses, or for its adverts.
 func (r *linkResolution) configuresLink(link string) bool {

@@ -2,6 +2,7 @@ package groups
 
 import (
 	"cmp"
+	"net/netip"
 	"slices"
 	"time"
 
@@ -81,10 +82,12 @@ func (r *reconcileState) recordResult(now election.Instant, ev core.EnsureResult
 // A reconcilePass describes the reconciliation in progress, or the next one. A reconciliation
 // compares the host with the desired state and repairs the differences.
 type reconcilePass struct {
-	dueAt election.Instant // when the next pass is due
+	startedAt election.Instant // when the latest pass was requested
+	dueAt     election.Instant // when the next pass is due
 	// For each group that was active when the pass began, the sequence number of its last install
 	// request; nil if no pass is running.
 	activeGens map[string]uint64
+	vips       []netip.Addr // the VIPs that were configured when the pass began
 }
 
 // reconcileIfDue starts a pass that compares the host with the desired state of all groups, if one
@@ -94,8 +97,13 @@ func (gs *Groups) reconcileIfDue() {
 	if !gs.isCleanupDone() || gs.reconciliation.activeGens != nil || gs.shared.Now < gs.reconciliation.dueAt {
 		return
 	}
-	gs.reconciliation = reconcilePass{dueAt: gs.shared.Now.Add(reconcileInterval), activeGens: map[string]uint64{}}
-	e := core.Reconcile{VIPs: gs.shared.State.Document.Addrs()}
+	gs.reconciliation = reconcilePass{
+		startedAt:  gs.shared.Now,
+		dueAt:      gs.shared.Now.Add(reconcileInterval),
+		activeGens: map[string]uint64{},
+		vips:       gs.shared.State.Document.Addrs(),
+	}
+	e := core.Reconcile{VIPs: gs.reconciliation.vips, WatchedLinks: gs.addresses.history.watchedLinks()}
 	for _, g := range gs.table.all() {
 		if g.lifecycle.phase == active {
 			gs.reconciliation.activeGens[g.name] = g.installed.gen
@@ -124,7 +132,7 @@ func (gs *Groups) onReconcileResult(ev core.ReconcileResult) {
 		return
 	}
 	gs.setUninstallable(ev.Uninstallable)
-	gs.trackAddressLosses(ev.LostAddress)
+	gs.observeAddresses(ev.HostIPv4)
 	gs.setCoalescingNICs(ev.CoalescingNICs)
 	if ev.NetworksChanged {
 		for _, g := range gs.table.all() {

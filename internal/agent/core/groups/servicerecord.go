@@ -8,12 +8,12 @@ import (
 )
 
 // This file maintains the core.ServiceRecord, from which the daemon's next run learns which services
-// may be running on this host.
+// may be running on this host, and which interfaces have lost their addresses.
 
 // A serviceRecorder tracks the changes of the record.
 type serviceRecorder struct {
 	saved core.ServiceRecord
-	due   bool // the services may differ from saved
+	due   bool // the services or addresses may differ from saved
 	// The record must be saved even if it lists the same groups, because this run has drawn its
 	// conclusions from the tenures that the record did not cover.
 	isOutdated bool
@@ -45,7 +45,7 @@ func (gs *Groups) saveServiceRecord() {
 		return
 	}
 	r.due = false
-	record := core.ServiceRecord{Index: gs.shared.LogAtStart.LastCommand}
+	record := core.ServiceRecord{Index: gs.shared.LogAtStart.LastCommand, Addresses: gs.addresses.record}
 	if gs.PreviousRun.Done {
 		record.Index = gs.shared.State.Index
 		for _, g := range gs.table.all() {
@@ -55,7 +55,7 @@ func (gs *Groups) saveServiceRecord() {
 	for _, name := range gs.leftovers.names() {
 		gs.leftovers.services[name].Residue().AddTo(&record, name)
 	}
-	if r.isOutdated || !listSameGroups(record, r.saved) {
+	if r.isOutdated || !listSameGroups(record, r.saved) || !record.Addresses.Equal(r.saved.Addresses) {
 		r.isOutdated = false
 		r.saved = record
 		gs.shared.Emit(core.SaveServiceRecord{Record: record})

@@ -20,7 +20,8 @@ func (c *Controller) Move(group, node string) (none fsm.Command, _ error) {
 		return none, err
 	}
 	a := c.shared.State.Assignments[group]
-	if a.Owner == n.ID {
+	// A move makes a node forget a lost address. An owner needs that too, and keeps serving under the new epoch.
+	if a.Owner == n.ID && !c.LastReport(n.ID, group).NoAddress {
 		return none, fmt.Errorf("group %s is on %s already", group, node)
 	}
 	in := c.Inputs()

@@ -44,10 +44,8 @@ func (h noopHost) Install(res core.Resources, _ time.Duration) error {
 }
 
 // Reconcile reports that all resources are in place, and whether the host's networks have changed.
-func (h noopHost) Reconcile(
-	held []core.Desired, vips []netip.Addr, valid func(election.Instant) time.Duration,
-) core.ReconcileResult {
-	out := h.Nop.Reconcile(held, vips, valid)
+func (h noopHost) Reconcile(req core.Reconcile, valid func(election.Instant) time.Duration) core.ReconcileResult {
+	out := h.Nop.Reconcile(req, valid)
 	out.NetworksChanged = h.NetworksChanged()
 	return out
 }

@@ -1,0 +1,109 @@
+package groups
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+
+	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/util/mapsx"
+	"github.com/quorate/quorate/internal/util/slicesx"
+)
+
+// An addressHistory tells an interface that has lost the host's own IPv4 address from one that is
+// meant to carry only VIPs, and the addresses that hooks add beside them.
+type addressHistory struct {
+	// own has an entry for each interface that has had an own address: the addresses that it had
+	// when it last had any. The entry is empty if the interface has been deleted since.
+	own map[string][]netip.Addr
+	// fromHooks holds the current addresses of the other interfaces. They keep that status for as
+	// long as they exist, because a hook may take any time to remove them.
+	fromHooks map[string][]netip.Addr
+	lost      []string // the interfaces in own that lack an address now, sorted
+}
+
+// An addressObservation is what one reconciliation contributes to an addressHistory.
+type addressObservation struct {
+	links map[string]core.LinkIPv4 // see core.ReconcileResult.HostIPv4
+	vips  []netip.Addr             // all configured VIPs
+	// isInUse reports whether any group uses the interface.
+	isInUse func(link string) bool
+	// mayBeFromHook reports whether a hook may have added an address to the interface since the
+	// previous observation.
+	mayBeFromHook func(link string) bool
+}
+
+// restoreAddressHistory returns the history that a previous run has recorded.
+func restoreAddressHistory(r core.AddressRecord) addressHistory {
+	return addressHistory{
+		own:       maps.Clone(r.Lost),
+		fromHooks: maps.Clone(r.FromHooks),
+		lost:      slices.Sorted(maps.Keys(r.Lost)),
+	}
+}
+
+// next returns the history after an observation.
+func (h addressHistory) next(o addressObservation) addressHistory {
+	next := addressHistory{own: make(map[string][]netip.Addr, len(h.own))}
+	isNoVIP := func(a netip.Addr) bool { return !slices.Contains(o.vips, a) }
+	for link, had := range h.own {
+		current, exists := o.links[link]
+		isUnchanged := len(had) > 0 && slices.Equal(had, current.Addrs)
+		switch {
+		case isUnchanged:
+			next.own[link] = had
+		case len(had) > 0 && !slices.ContainsFunc(had, isNoVIP):
+			// An address that keepalived held looks like the host's own until it is configured as a VIP.
+		case len(current.Addrs) > 0:
+			next.own[link] = current.Addrs
+		case exists && len(had) > 0:
+			next.own[link] = had
+			if !current.MasterHasAddr {
+				next.lost = append(next.lost, link)
+			}
+		case o.isInUse(link):
+			// A network manager deletes and creates a VLAN interface. The address that it then adds is
+			// the host's own, even if this node is already holding the VIPs again.
+			next.own[link] = nil
+		}
+	}
+	slices.Sort(next.lost)
+	for link, current := range o.links {
+		if _, hadOwn := next.own[link]; hadOwn || len(current.Addrs) == 0 {
+			continue
+		}
+		appeared := slicesx.Difference(current.Addrs, h.fromHooks[link])
+		if len(appeared) == 0 || o.mayBeFromHook(link) {
+			mapsx.Set(&next.fromHooks, link, current.Addrs)
+		} else {
+			next.own[link] = current.Addrs
+		}
+	}
+	return next
+}
+
+// watchedLinks returns the value of core.Reconcile.WatchedLinks.
+func (h addressHistory) watchedLinks() []string { return slices.Sorted(maps.Keys(h.own)) }
+
+// forgetLoss treats an interface that has lost its address as if it had never had one.
+func (h *addressHistory) forgetLoss(link string) {
+	if i := slices.Index(h.lost, link); i >= 0 {
+		h.lost = slices.Delete(h.lost, i, i+1)
+		delete(h.own, link)
+	}
+}
+
+// record returns what the next run must know about the interfaces that are in use. Its Boot is unset.
+func (h addressHistory) record(isInUse func(link string) bool) (r core.AddressRecord) {
+	for _, link := range h.lost {
+		if isInUse(link) {
+			mapsx.Set(&r.Lost, link, h.own[link])
+		}
+	}
+	for link, addrs := range h.fromHooks {
+		if isInUse(link) {
+			mapsx.Set(&r.FromHooks, link, addrs)
+		}
+	}
+	return r
+}

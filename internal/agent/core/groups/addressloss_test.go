@@ -1,0 +1,226 @@
+package groups_test
+
+import (
+	"net/netip"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/tests/testutil/coretest"
+	"github.com/quorate/quorate/tests/testutil/must"
+)
+
+// lossReportTime is enough for an owner to report a lost address.
+const lossReportTime = 13 * time.Second
+
+var extraIPv4 = core.LinkIPv4{Addrs: []netip.Addr{netip.MustParseAddr("198.51.100.1")}}
+
+// An addressHost is a node on which the VIP of web is on eth0, and that of db on eth1.
+type addressHost struct {
+	*coretest.RestartedNode
+	t *testing.T
+}
+
+// newAddressHost returns a standby for both groups, whose interfaces in bare have no address. edit may
+// change the group db.
+func newAddressHost(t *testing.T, edit func(db *fsm.Group), bare ...string) addressHost {
+	doc := coretest.Document()
+	doc.Groups[0].VRRP = fsm.VRRP{}
+	db := doc.Groups[0]
+	db.Name = "db"
+	db.Interface = "eth1"
+	db.Addresses = []netip.Prefix{netip.MustParsePrefix("10.0.1.200/24")}
+	if edit != nil {
+		edit(&db)
+	}
+	doc.Groups = append(doc.Groups, db)
+	h := addressHost{coretest.NewRestartedNode(t, doc), t}
+	for _, link := range bare {
+		h.HostIPv4[link] = core.LinkIPv4{}
+	}
+	h.assign("web", h.Other, fsm.ReasonDrain)
+	h.assign("db", h.Other, fsm.ReasonDrain)
+	h.restart()
+	h.Advance(5 * time.Second)
+	return h
+}
+
+func (h addressHost) assign(group string, to fsm.Node, reason fsm.Reason) {
+	seen := h.State.Assignments[group].Epoch
+	h.Apply(fsm.Command{Assign: &fsm.Assign{Group: group, Owner: to.ID, Seen: seen, Reason: reason}})
+}
+
+// loadRecord sets Record to the last one that the running daemon has saved, if any.
+func (h addressHost) loadRecord() {
+	for _, e := range coretest.Effects[core.SaveServiceRecord](h.Emitted) {
+		h.Record = e.Record
+	}
+}
+
+// restart starts a new daemon, and returns when it has replayed its log and found its interfaces. It has not
+// looked at the host's addresses yet.
+func (h addressHost) restart() {
+	h.loadRecord()
+	h.Start(election.StartupLogPosition{LastCommand: h.State.Index, LastTerm: 1})
+	h.Step(core.Applied{State: h.State})
+	for _, e := range coretest.Effects[core.ResolveLinks](h.Emitted) {
+		h.Step(coretest.ResolvedOn(map[string]string{"web": "eth0", "db": "eth1"}[e.Group.Name], e))
+	}
+	h.Emitted = slices.DeleteFunc(h.Emitted, func(e core.Effect) bool { // or Advance would answer them again
+		_, isLookup := e.(core.ResolveLinks)
+		return isLookup
+	})
+}
+
+func (h addressHost) wantLosses(when string, want ...string) {
+	h.t.Helper()
+	var got []string
+	for _, group := range []string{"web", "db"} {
+		if h.Core.Controller.LastReport(h.Self.ID, group).NoAddress {
+			got = append(got, group)
+		}
+	}
+	if !slices.Equal(got, want) {
+		h.t.Fatalf("%s: the node reports a lost address for the groups %q, want %q", when, got, want)
+	}
+}
+
+// finishHooks lets every hook that has begun succeed.
+func (h addressHost) finishHooks() {
+	for _, e := range coretest.Effects[core.RunHook](h.Emitted) {
+		h.Step(core.HookFinished{Group: e.Group, Gen: e.Gen})
+	}
+}
+
+func TestAddressOfHookIsNoLoss(t *testing.T) {
+	hold := func(h addressHost, group string) {
+		h.assign(group, h.Self, fsm.ReasonDrain)
+		h.Advance(5 * time.Second)
+		if got := h.Group(group).State; got != nodestatus.GroupActive {
+			h.t.Fatalf("after its assignment, the group %s is %s, want active", group, got)
+		}
+	}
+	for name, tt := range map[string]struct {
+		before   func(h addressHost) // runs just before an address appears on eth0
+		wantLoss []string
+	}{
+		"standby":            {func(addressHost) {}, []string{"web"}},
+		"owner":              {func(h addressHost) { hold(h, "web") }, nil},
+		"owner until now":    {func(h addressHost) { hold(h, "web"); h.assign("web", h.Other, fsm.ReasonDrain) }, nil},
+		"other hook runs":    {func(h addressHost) { hold(h, "db") }, nil},
+		"other hook has run": {func(h addressHost) { hold(h, "db"); h.finishHooks() }, nil},
+		"other hook has run long ago": {func(h addressHost) {
+			hold(h, "db")
+			h.finishHooks()
+			h.Advance(3 * time.Second)
+		}, []string{"web"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := newAddressHost(t, func(db *fsm.Group) {
+				db.Hooks = fsm.Hooks{Active: []string{"/start"}, Timeout: time.Minute}
+			}, "eth0")
+			tt.before(h)
+			h.HostIPv4["eth0"] = extraIPv4
+			h.Advance(2 * time.Second)
+			h.assign("web", h.Other, fsm.ReasonDrain)
+			h.restart()
+			h.Advance(5 * time.Second)
+			h.LostAddress = []string{"eth0"}
+			h.Advance(lossReportTime)
+			h.wantLosses("after a restart and the removal of the address", tt.wantLoss...)
+		})
+	}
+}
+
+func TestHostIsInspectedBeforeTheFirstHook(t *testing.T) {
+	h := newAddressHost(t, nil)
+	h.restart()
+	if got := len(coretest.Effects[core.Reconcile](h.EffectsDuring(h.FinishCleanup))); got != 1 {
+		t.Errorf("the end of the startup cleanup requests %d reconciliations, want 1", got)
+	}
+}
+
+func TestAddressLossSurvivesRestart(t *testing.T) {
+	h := newAddressHost(t, nil)
+	h.assign("web", h.Self, fsm.ReasonMove) // replaying this must not forget the loss
+	h.LostAddress = []string{"eth0", "eth1"}
+	h.Advance(2 * time.Second)
+	for range 2 {
+		h.restart()
+		h.wantLosses("in the first report", "web", "db")
+		for range 30 {
+			h.Advance(500 * time.Millisecond)
+			h.wantLosses("after a restart", "web", "db")
+		}
+	}
+	h.LostAddress = []string{"eth1"}
+	h.restart()
+	h.FinishCleanup()
+	h.wantLosses("after eth0 has regained its address during a restart", "db")
+	h.restart()
+	h.wantLosses("after another restart", "db")
+
+	h.Record.Addresses.Boot = election.BootID{7}
+	h.restart()
+	h.wantLosses("after a reboot")
+	h.Advance(lossReportTime)
+	h.wantLosses("long after a reboot")
+}
+
+func TestMoveForgetsAddressLoss(t *testing.T) {
+	together := func(db *fsm.Group) { db.Together = []string{"web"} }
+	for name, tt := range map[string]struct {
+		edit     func(db *fsm.Group)
+		toOther  bool
+		reason   fsm.Reason
+		wantLoss []string
+	}{
+		"move":            {reason: fsm.ReasonMove, wantLoss: []string{"db"}},
+		"together":        {reason: fsm.ReasonMove, edit: together},
+		"failover":        {reason: fsm.ReasonLost, wantLoss: []string{"web", "db"}},
+		"to another node": {reason: fsm.ReasonMove, toOther: true, wantLoss: []string{"web", "db"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := newAddressHost(t, tt.edit)
+			h.LostAddress = []string{"eth0", "eth1"}
+			h.Advance(lossReportTime)
+			to := h.Self
+			if tt.toOther {
+				to = h.Other
+			}
+			h.assign("web", to, tt.reason)
+			h.wantLosses("in the step of the assignment", tt.wantLoss...)
+			h.loadRecord()
+			if got := h.Record.Addresses.Lost; len(got) != len(tt.wantLoss) {
+				t.Errorf("the record lists the losses %v, want only those of the groups %q", got, tt.wantLoss)
+			}
+			h.Advance(lossReportTime)
+			h.wantLosses("long after the assignment", tt.wantLoss...)
+		})
+	}
+}
+
+func TestMoveToOwnerForgetsAddressLoss(t *testing.T) {
+	c := coretest.NewPair(t, 0)
+	c.LostAddress = []string{"eth0"}
+	c.Run(lossReportTime)
+	if got, want := c.VIP().Problem, "`quorate move GROUP n1`"; !strings.Contains(got, want) {
+		t.Errorf("the owner's problem is %q, want it to advise %s", got, want)
+	}
+	c.WantTransitions("move to the owner", func() {
+		c.Apply(must.Get(c.Core.Controller.Move("web", "n1"))(t))
+		c.Run(lossReportTime)
+	})
+	c.MustHold(true, false)
+	if got := c.VIP().Problem; got != "" {
+		t.Errorf("after the move, the owner's problem is %q, want none", got)
+	}
+	if _, err := c.Core.Controller.Move("web", "n1"); err == nil {
+		t.Error("Move(web, n1) to an owner without a loss succeeded, want an error")
+	}
+}

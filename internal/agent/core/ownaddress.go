@@ -1,0 +1,38 @@
+package core
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+
+	"github.com/quorate/quorate/election"
+)
+
+// LinkIPv4 describes the IPv4 addresses of an interface, apart from VIPs and link-local addresses.
+type LinkIPv4 struct {
+	Addrs []netip.Addr
+	// MasterHasAddr is true if Addrs is empty, and the interface is a port of a bridge or bond that
+	// has such an address.
+	MasterHasAddr bool
+}
+
+// An AddressRecord tells the daemon's next run what the kernel cannot tell it about the host's own
+// IPv4 addresses. The keys of the maps are interfaces. The zero AddressRecord says nothing.
+type AddressRecord struct {
+	// Boot is the boot in which the record is valid. After a reboot, the host's network configuration
+	// decides anew which interfaces have an address.
+	Boot election.BootID
+	// Lost holds the last addresses of each interface that has lost the host's own.
+	Lost map[string][]netip.Addr
+	// FromHooks holds the addresses that are present, but are not the host's own.
+	FromHooks map[string][]netip.Addr
+}
+
+// IsZero reports whether the record lists no interface.
+func (r AddressRecord) IsZero() bool { return len(r.Lost) == 0 && len(r.FromHooks) == 0 }
+
+// Equal reports whether two records have the same content.
+func (r AddressRecord) Equal(o AddressRecord) bool {
+	return r.Boot == o.Boot && maps.EqualFunc(r.Lost, o.Lost, slices.Equal) &&
+		maps.EqualFunc(r.FromHooks, o.FromHooks, slices.Equal)
+}
