@@ -73,7 +73,8 @@ func (h addressHistory) next(o addressObservation) addressHistory {
 			continue
 		}
 		appeared := slicesx.Difference(current.Addrs, h.fromHooks[link])
-		if len(appeared) == 0 || o.mayBeFromHook(link) {
+		// DHCP can answer after the node has taken a group, for example after a power cut.
+		if !current.AnyExpires && (len(appeared) == 0 || o.mayBeFromHook(link)) {
 			mapsx.Set(&next.fromHooks, link, current.Addrs)
 		} else {
 			next.own[link] = current.Addrs

@@ -13,7 +13,7 @@ func TestAddressHistory(t *testing.T) {
 	// A step is one observation of eth0, after the optional action.
 	type step struct {
 		action string // "restart" or "forget"
-		addrs  string // separated by spaces; or "deleted", or "bridged"
+		addrs  string // separated by spaces; or "deleted", "bridged" or "leased"
 		vip    string // an address that is configured as a VIP
 		hook   bool   // a hook may have run
 		unused bool   // no group uses eth0
@@ -31,6 +31,8 @@ func TestAddressHistory(t *testing.T) {
 			{addrs: a}, {addrs: "deleted"}, {}, {addrs: a, hook: true}, {lost: true}},
 		"unused interface is forgotten": {
 			{addrs: a}, {addrs: "deleted", unused: true}, {addrs: a, hook: true}, {}},
+		"DHCP answers while the node holds the group": {
+			{}, {addrs: "leased", hook: true}, {lost: true}},
 		"hook removes its address late": {
 			{}, {addrs: a, hook: true}, {addrs: a}, {addrs: a}, {}},
 		"hook's address returns without a hook": {
@@ -84,6 +86,8 @@ func observeEth0(state string) map[string]core.LinkIPv4 {
 	switch state {
 	case "deleted":
 		return nil
+	case "leased":
+		return map[string]core.LinkIPv4{"eth0": {Addrs: parseAddrs("192.0.2.1"), AnyExpires: true}}
 	case "bridged":
 		return map[string]core.LinkIPv4{"eth0": {MasterHasAddr: true}}
 	}
