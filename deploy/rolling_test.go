@@ -50,6 +50,7 @@ type clusterSetup struct {
 	lags         string      // a node whose first status has a reason to wait
 	failsRestart string      // a node that is not ready after its restart
 	stuck        string      // a group that only its owner is eligible for
+	noAddress    string      // a node that has lost its own address
 	drained      string      // a node that the operator has drained
 	refused      string      // a shell pattern for the end of the commands that fail
 	interrupts   string      // a command during which the script gets SIGTERM
@@ -64,6 +65,7 @@ func (s clusterSetup) start(t *testing.T) (dir string, env []string) {
 	cluster := fakecluster.New(t, s.owners)
 	cluster.Define(s.groups)
 	cluster.SetWitness(s.witness)
+	cluster.SetNoAddress(s.noAddress)
 	if s.notReady != "" {
 		cluster.SetNotReady(s.notReady)
 	}
@@ -154,7 +156,7 @@ func TestRollingRestart(t *testing.T) {
 }
 
 // Preemption does not undo a manual move, so the script must leave a group that may have preempt to
-// the drain.
+// the drain. The same goes for a node without its address, which would forget the loss.
 func TestRollingRestartKeepsFailback(t *testing.T) {
 	tier.Long(t)
 	web := fsm.Group{Name: "web", Placement: fsm.PlacementPriority, Preempt: fsm.Preempt{Yes: true}}
@@ -166,8 +168,9 @@ func TestRollingRestartKeepsFailback(t *testing.T) {
 			setup:     clusterSetup{groups: []fsm.Group{web, {Name: "mail", Placement: fsm.PlacementPriority}}},
 			wantMoves: []string{"n1: quorate move mail n2"},
 		},
-		"one other member": {setup: clusterSetup{witness: "n3"}},
-		"settings unknown": {setup: clusterSetup{refused: " explain *"}},
+		"target has lost its address": {setup: clusterSetup{noAddress: "n2"}},
+		"one other member":            {setup: clusterSetup{witness: "n3"}},
+		"settings unknown":            {setup: clusterSetup{refused: " explain *"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			tc.setup.owners = map[string]string{"web": "n1", "mail": "n1"}

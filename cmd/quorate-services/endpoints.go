@@ -219,8 +219,9 @@ func (c *controller) moveToBest(ctx context.Context, g *group, targets []string,
 	}
 	eligible, healthy := map[string]bool{}, map[string]bool{}
 	for _, n := range e.Candidates {
-		eligible[n.Name] = n.Fit
-		healthy[n.Name] = n.Fit && n.Score >= fsm.DefaultNodePriority
+		// A move would make a node forget that it has lost its address, so only the leader may choose such a node.
+		eligible[n.Name] = n.Fit && len(n.Unfit) == 0
+		healthy[n.Name] = eligible[n.Name] && n.Score >= fsm.DefaultNodePriority
 	}
 	node, found := slicesx.Find(targets, func(n string) bool { return healthy[n] })
 	if !found && acceptFailing {

@@ -149,7 +149,7 @@ func nextOwner(e fsm.Explanation, owner, to string) (next, reason string) {
 	for _, c := range e.Candidates {
 		switch {
 		case c.Name == owner || to != "" && c.Name != to:
-		case c.Fit:
+		case c.Fit && len(c.Unfit) == 0: // a move would make a node forget that it has lost its address
 			return c.Name, ""
 		default:
 			rejected = append(rejected, c.Name+" "+humanize.Join(c.Why))

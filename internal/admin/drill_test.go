@@ -129,6 +129,9 @@ func TestNextOwner(t *testing.T) {
 	}
 	alone := fsm.Explanation{Group: "web", Owner: "n1", Candidates: e.Candidates[:1]}
 	unfit := fsm.Explanation{Group: "web", Owner: "n1", Candidates: e.Candidates[:2]}
+	noAddress := fsm.Explanation{Group: "web", Owner: "n1", Candidates: []fsm.Candidate{
+		{Name: "n2", Fit: true, Unfit: []string{"no-source-address"}, Why: []string{"lacks its address"}},
+	}}
 	for _, tc := range []struct {
 		e          fsm.Explanation
 		to         string
@@ -141,6 +144,7 @@ func TestNextOwner(t *testing.T) {
 		{e, "n9", "n9", "n9 is not a node of this cluster"},
 		{alone, "", "", "no other node can take over web"},
 		{unfit, "", "", "no other node can take over web: n2 drained"},
+		{noAddress, "", "", "no other node can take over web: n2 lacks its address"},
 	} {
 		next, why := nextOwner(tc.e, "n1", tc.to)
 		if next != tc.next || (why == "") != (tc.want == "") || !strings.HasPrefix(why, tc.want) {

@@ -31,14 +31,15 @@ type Cluster struct {
 	// reports that it is not ready.
 	BreakFile string
 
-	mu       sync.Mutex
-	moves    uint64
-	owners   map[string]string
-	notReady map[string]bool
-	drained  map[string]bool
-	stuck    map[string]bool
-	defined  []fsm.Group
-	witness  string
+	mu        sync.Mutex
+	moves     uint64
+	owners    map[string]string
+	notReady  map[string]bool
+	drained   map[string]bool
+	stuck     map[string]bool
+	noAddress string // a node that has lost its own address
+	defined   []fsm.Group
+	witness   string
 
 	restartProblem func() *nodestatus.RestartProblem
 }
@@ -91,6 +92,13 @@ func (c *Cluster) SetStuck(group string) {
 	c.stuck[group] = true
 }
 
+// SetNoAddress makes the explanations say that the node has lost its own address.
+func (c *Cluster) SetNoAddress(node string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.noAddress = node
+}
+
 // Define sets the placement settings of groups. Other groups have the defaults.
 func (c *Cluster) Define(groups []fsm.Group) {
 	c.mu.Lock()
@@ -135,7 +143,11 @@ func (c *Cluster) Explain(_ context.Context, group string) (fsm.Explanation, err
 	}
 	e.Candidates = nil
 	for _, name := range []string{"n1", "n2", "n3"} {
-		e.Candidates = append(e.Candidates, fsm.Candidate{Name: name, Fit: name == e.Owner || !c.stuck[group]})
+		candidate := fsm.Candidate{Name: name, Fit: name == e.Owner || !c.stuck[group]}
+		if name == c.noAddress {
+			candidate = fsm.Candidate{Name: name, Unfit: []string{"no-source-address"}}
+		}
+		e.Candidates = append(e.Candidates, candidate)
 	}
 	return e, nil
 }
