@@ -1,6 +1,7 @@
 package placement
 
 import (
+	"math"
 	"slices"
 
 	"github.com/quorate/quorate/fsm"
@@ -11,7 +12,7 @@ import (
 
 // This file decides when the lack of an address of its own counts against a node. The VIPs may serve all
 // clients without that address. Its loss must therefore not outweigh a health check, split groups that are
-// together, or take a group down.
+// together, or take a group down. And a node that loses a group for it must not get the group back at once.
 
 // LacksAddress reports whether the node lacks an address of its own for the group.
 func (r Report) LacksAddress() bool { return r.NoAddress || r.NoAdverts }
@@ -22,20 +23,21 @@ func (in *Inputs) compareAddresses(v fsm.PlacementView) {
 		return
 	}
 	for _, set := range in.affinitySets() {
-		var sound []fsm.NodeView
+		var sound []fsm.InstanceID
 		lacking := map[fsm.InstanceID][]*fsm.Group{}
 		for id := range in.Nodes {
 			isUnsound := func(g *fsm.Group) bool { return !in.isSound(v, g, id) }
 			if groups := in.groupsWithoutAddress(set, id); len(groups) > 0 {
 				lacking[id] = groups
 			} else if !slices.ContainsFunc(set, isUnsound) {
-				sound = append(sound, v.Nodes[id])
+				sound = append(sound, id)
 			}
 		}
+		sound = in.likelyOwners(v, set, sound)
 		for id, groups := range lacking {
 			n := v.Nodes[id]
-			isOutdone := slices.ContainsFunc(sound, func(other fsm.NodeView) bool {
-				hasWorseWeights := func(g *fsm.Group) bool { return other.Adjust[g.Name] < n.Adjust[g.Name] }
+			isOutdone := slices.ContainsFunc(sound, func(other fsm.InstanceID) bool {
+				hasWorseWeights := func(g *fsm.Group) bool { return v.Nodes[other].Adjust[g.Name] < n.Adjust[g.Name] }
 				return !slices.ContainsFunc(set, hasWorseWeights)
 			})
 			for _, g := range groups {
@@ -49,6 +51,26 @@ func (in *Inputs) compareAddresses(v fsm.PlacementView) {
 			v.Nodes[id] = n
 		}
 	}
+}
+
+// likelyOwners returns those of the nodes that own the groups in set, or have had the fewest failures with them.
+// fsm.Place prefers these whatever their weights, so only they are an alternative to a node without its address.
+func (in *Inputs) likelyOwners(v fsm.PlacementView, set []*fsm.Group, nodes []fsm.InstanceID) []fsm.InstanceID {
+	failures := func(id fsm.InstanceID) (worst int) {
+		for _, g := range set {
+			count := 2 * v.Nodes[id].Failed[g.Name] // one of these weighs more than an unproven service
+			if v.Nodes[id].Unproven[g.Name] {
+				count++
+			}
+			worst = max(worst, count)
+		}
+		return worst
+	}
+	fewest := math.MaxInt
+	for _, id := range nodes {
+		fewest = min(fewest, failures(id))
+	}
+	return slicesx.Filter(nodes, func(id fsm.InstanceID) bool { return failures(id) == fewest || id == in.Owner(set[0].Name) })
 }
 
 // groupsWithoutAddress returns the groups in set for which a node lacks an address.

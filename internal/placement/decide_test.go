@@ -1,6 +1,8 @@
 package placement_test
 
 import (
+	"maps"
+	"math/rand/v2"
 	"strings"
 	"testing"
 
@@ -58,6 +60,7 @@ var (
 	noAdverts = placement.Report{NoAddress: true, NoAdverts: true}
 	failing   = placement.Report{Unfit: election.UnfitCheckFailed}
 	lowered   = placement.Report{Adjust: -20}
+	unproven  = placement.Report{Unfit: election.UnfitCheckNotPassedYet}
 	noCarrier = placement.Report{Unfit: election.UnfitNoCarrier}
 	replica   = placement.Report{Unfit: election.UnfitRoleCheckFailed, OtherRole: true}
 )
@@ -82,12 +85,57 @@ func TestLostAddressCountsOnlyAgainstABetterNode(t *testing.T) {
 		"the others are replicas":           {reports{replica, noAddress, replica}, withRelease, ""},
 		"the owner's service is dead":       {reports{failing, failing, noAddress}, nil, "n3"},
 		"the owner's weights are lowered":   {reports{lowered, lowered, noAddress}, nil, "n3"},
+		"only an unproven node is sound":    {reports{unproven, lowered, noAddress}, nil, "n3"},
 		"the owner sends adverts":           {reports{noAdverts, failing, noAdverts}, withVRRP, ""},
 		"the owner has lost its carrier":    {reports{failing, noCarrier, noAdverts}, withVRRP, "n3"},
 		"the adverts use another interface": {reports{failing, failing, noAddress}, withVRRP, "n3"},
 	} {
 		if got := targets(inputsWith(t, tt.reports, tt.edit)); got != tt.want {
 			t.Errorf("if %s, the group moves to %q, want %q", name, got, tt.want)
+		}
+	}
+}
+
+// Whether a lost address counts depends on the other nodes, and must not change with every move.
+func TestLostAddressCausesNoCycle(t *testing.T) {
+	base := inputsWith(t, reports{}, nil)
+	nodes := fsm.SortedByName(base.State.Nodes)
+	r := rand.New(rand.NewPCG(1, 2))
+	sometimes := func() bool { return r.IntN(4) == 0 }
+	kinds := []placement.Report{healthy, healthy, healthy, failing, unproven, replica, {Unfit: election.UnfitNoLAN}}
+	for range 20000 {
+		in, state := *base, *base.State
+		in.State, in.Nodes = &state, maps.Clone(base.Nodes)
+		g := state.Document.Groups[0]
+		g.Placement, g.Preempt = fsm.PlacementPriority, fsm.Preempt{Yes: r.IntN(2) == 0}
+		g.Priority = map[string]uint8{}
+		if sometimes() {
+			withVRRP(&g)
+		}
+		if sometimes() {
+			withRelease(&g)
+		}
+		state.Drained = map[fsm.InstanceID]bool{}
+		for _, node := range nodes {
+			g.Priority[node.Name] = uint8(100 + 15*r.IntN(3))
+			state.Drained[node.ID] = sometimes() && sometimes()
+			report := kinds[r.IntN(len(kinds))]
+			report.Adjust = -20 * r.IntN(2)
+			report.NoAddress = r.IntN(3) == 0
+			report.NoAdverts = g.VRRP.ID != 0 && sometimes()
+			n := in.Nodes[node.ID]
+			n.Reports = map[string]placement.Report{"web": report}
+			n.Failures = map[string]placement.Failure{"web": {Count: max(0, r.IntN(8)-5)}}
+			in.Nodes[node.ID] = n
+		}
+		state.Document.Groups = []fsm.Group{g}
+		var owners []string
+		for moves := placement.Decide(&in).Moves; len(moves) > 0; moves = placement.Decide(&in).Moves {
+			owners = append(owners, state.NameOf(moves[0].Owner))
+			if len(owners) > len(nodes) {
+				t.Fatalf("the group %+v moves to %q with the nodes %+v, want it to settle", g, owners, in.Nodes)
+			}
+			state.Assignments = map[string]fsm.Assignment{"web": {Owner: moves[0].Owner, Epoch: 1, Reason: moves[0].Reason}}
 		}
 	}
 }

@@ -63,7 +63,6 @@ func (o oracle) judgePlace(holder, other conditionSet) string {
 // allowsMove reports whether the group may leave one host for another. isFailback means that preempt is on, and
 // the target has the higher priority. Priorities also decide between hosts that are equally useful or useless.
 func (o oracle) allowsMove(from, to conditionSet, isFailback bool) bool {
-	to &^= wontStart // nobody can foresee a failed start
 	gain := to.usefulness() - from.usefulness()
 	obeysDrain := from.has(drained) && (to.usefulness() > servesNobody || gain == 0)
 	return o.mayTake(to, from) && (!o.canHold(from) || gain > 0 || isFailback && gain == 0 || obeysDrain)

@@ -22,6 +22,8 @@ const (
 	// of a health check, and slowSettleTime after any other.
 	promptSettleTime = 6500 * time.Millisecond
 	slowSettleTime   = 20 * time.Second
+	// maxEntriesToSettle is far more Raft entries than the moves and retries in that time need.
+	maxEntriesToSettle = 100
 )
 
 func cellCheck(c fsm.Check) fsm.Check {
@@ -97,10 +99,11 @@ type cellResult struct {
 type conditionRun struct {
 	*checkedCluster
 	cellResult
-	cell    conditionCell
-	oracle  oracle
-	current []conditionSet // by member
-	last    []int          // for each group, the member that held it last
+	cell      conditionCell
+	oracle    oracle
+	current   []conditionSet        // by member
+	changedAt map[int]time.Duration // when the conditions of each member last changed
+	last      []int                 // for each group, the member that held it last
 }
 
 // play runs the cell: the conditions begin on one host after the other, and then all end.
@@ -118,6 +121,7 @@ func (k conditionCell) play(t *testing.T, trace bool) (result cellResult) {
 			cell:           k,
 			oracle:         oracle{release: k.layout == releaseLayout, needsAddress: k.layout == vrrpLayout},
 			current:        make([]conditionSet, len(k.of)),
+			changedAt:      map[int]time.Duration{},
 			last:           make([]int, len(c.env.Document.Groups)),
 		}
 		r.setUp()
@@ -244,6 +248,7 @@ func (r *conditionRun) setConditions(i int, s conditionSet) {
 	h := r.hosts[i]
 	changed := r.current[i] ^ s
 	r.current[i] = s
+	r.changedAt[i] = r.now
 	r.tracef("-- n%d is now: %v", i+1, s)
 	for name, c := range map[string]conditionSet{"check": checkFails, "weighted": weightedFails, "role": roleFails} {
 		r.set(name, nil, h)
@@ -285,12 +290,12 @@ func (r *conditionRun) holder(g int) int {
 }
 
 // seenBy returns the conditions of member i that matter to group g. Groups that are together count as one while
-// a host could serve both.
+// a host could serve both. Otherwise each counts alone, and mere preferences do not scatter them.
 func (r *conditionRun) seenBy(g, i int) conditionSet {
 	if len(r.last) == 1 || r.couldServeAll() {
 		return r.current[i]
 	}
-	return r.current[i] &^ []conditionSet{linkFaults, serviceFaults | weightedFails}[g]
+	return r.current[i] & (drained | []conditionSet{serviceFaults, carrierLost | lanLost}[g])
 }
 
 // couldServeAll reports whether a member could serve all groups. A drained one can only keep them.
@@ -341,20 +346,40 @@ func (r *conditionRun) recordReports() {
 	}
 }
 
-// allowsMove reports whether group g may move between two members, for its own sake or to follow the other group.
+// allowsMove reports whether group g may come up on the member to after it was up on the member from.
 func (r *conditionRun) allowsMove(g, from, to int) bool {
+	for via, s := range r.current { // the group may have passed through a host on which it never came up
+		if via != from && via != to && s.has(wontStart) && r.allowsDirectMove(g, from, via) && r.allowsDirectMove(g, via, to) {
+			return true
+		}
+	}
+	return r.allowsDirectMove(g, from, to)
+}
+
+// allowsDirectMove reports whether group g may move between two members, for its own sake or to follow the other group.
+func (r *conditionRun) allowsDirectMove(g, from, to int) bool {
+	target := func(g int) conditionSet { return r.seenBy(g, to) &^ r.unnoticed(to) }
 	isFailback := r.cell.layout == preemptLayout && to < from
-	hasReason := func(g int) bool { return r.oracle.allowsMove(r.seenBy(g, from), r.seenBy(g, to), isFailback) }
+	hasReason := func(g int) bool { return r.oracle.allowsMove(r.seenBy(g, from), target(g), isFailback) }
 	if len(r.last) == 1 || hasReason(g) {
 		return hasReason(g)
 	}
-	losesNothing := r.seenBy(g, to).usefulness() >= r.seenBy(g, from).usefulness()
+	losesNothing := target(g).usefulness() >= r.seenBy(g, from).usefulness()
 	return losesNothing && (hasReason(1-g) || r.last[1-g] == to)
+}
+
+// unnoticed returns the conditions that member i cannot know about yet. Nobody can foresee a failed start.
+func (r *conditionRun) unnoticed(i int) conditionSet {
+	if r.now-r.changedAt[i] < promptSettleTime {
+		return wontStart | lanLost | addressLost
+	}
+	return wontStart
 }
 
 // settle lets the conditions that have just begun take effect, and judges where the groups are.
 func (r *conditionRun) settle(begun conditionSet) {
 	retries := r.cell.used().has(wontStart) // each attempt to start the service interrupts the VIP
+	index := r.newestState().Index
 	r.watch(promptSettleTime, true)
 	if !retries && !begun.has(lanLost|addressLost) && !r.cell.delaysPreempt {
 		r.judgePlaces()
@@ -362,6 +387,9 @@ func (r *conditionRun) settle(begun conditionSet) {
 	r.watch(slowSettleTime-promptSettleTime-4*time.Second, true)
 	if r.watch(4*time.Second, true) > 0 && !retries && r.watch(time.Minute, true) > len(r.last) {
 		r.flag(0, "keeps moving")
+	}
+	if entries := r.newestState().Index - index; entries > maxEntriesToSettle {
+		r.flag(0, "is reassigned faster than it can come up")
 	}
 	for end := r.now + 10*time.Second; retries && r.holder(0) < 0 && r.now < end; {
 		r.watch(time.Second, true)
@@ -379,7 +407,11 @@ func (r *conditionRun) judgePlaces() {
 				r.flag(g, "is down")
 			}
 			if holder >= 0 && i != holder {
-				if fault := r.oracle.judgePlace(r.seenBy(g, holder), other); fault != "" {
+				own := r.seenBy(g, holder)
+				if len(r.last) == 2 && !r.couldServeAll() {
+					own &^= drained // a drain must not split the groups
+				}
+				if fault := r.oracle.judgePlace(own, other); fault != "" {
 					r.flag(g, fault)
 				}
 			}
@@ -401,7 +433,7 @@ func (r *conditionRun) repair() {
 	}
 	if !r.isHealed() {
 		r.flag(0, "does not recover")
-	} else if moves > len(r.current)*len(r.last) {
+	} else if moves > (r.cell.count()+1)*len(r.last) { // the hosts notice the repairs one by one
 		r.flag(0, "keeps moving after the repair")
 	}
 }
