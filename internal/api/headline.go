@@ -2,6 +2,7 @@ package api
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/quorate/quorate/internal/doctor/diagnose"
@@ -62,6 +63,8 @@ func describeVIPs(s *nodestatus.Status, verdict finding.Severity) string {
 		return "an external VRRP router holds the VIPs" + ofGroups(s, yielded)
 	case len(flapping) > 0:
 		return "the VIPs" + ofGroups(s, flapping) + " are flapping"
+	case slices.ContainsFunc(s.VIPs, func(v nodestatus.VIPStatus) bool { return v.SplitSet != "" }):
+		return "all VIPs are up, but groups that belong together are on different nodes"
 	case len(unhealthy) > 0:
 		return "all VIPs are up, but the service" + ofGroups(s, unhealthy) + " is unhealthy"
 	}

@@ -43,6 +43,8 @@ func TestHeadlineOfGroups(t *testing.T) {
 		{groups{{PresumedOpen: true}}, finding.Warning, "n1 cannot tell whether the VIPs are up"},
 		{groups{{Open: true, OwnerFailing: true}}, finding.Warning, "all VIPs are up, but the service is unhealthy"},
 		{groups{{Open: true, Flapping: &nodestatus.Flapping{}}}, finding.Warning, "the VIPs are flapping"},
+		{groups{{Open: true, SplitSet: "g1"}, {Open: true, SplitSet: "g1"}}, finding.Warning,
+			"all VIPs are up, but groups that belong together are on different nodes"},
 		{groups{alone}, finding.Outage, "clients may not reach the VIPs; the next failover would not work"},
 		{groups{good}, finding.Unsafe, "two hosts may hold the same VIP"},
 	} {

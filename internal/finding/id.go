@@ -43,6 +43,7 @@ const (
 	Keepalived     ID = "keepalived"
 	NoLAN          ID = "no-lan"
 	Outranked      ID = "outranked"
+	SplitGroups    ID = "split-groups"
 	Standby        ID = "standby"
 	StandbyService ID = "standby-service"
 	StopHookFailed ID = "stop-hook-failed"

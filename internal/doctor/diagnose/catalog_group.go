@@ -46,6 +46,14 @@ var groupCatalog = map[finding.ID]catalogEntry{
 		advice: "change the command or the systemd unit; `quorate check` on that node says how",
 		topic:  "keepalived.md#how-scripts-run",
 	},
+	finding.SplitGroups: {
+		cause: "Groups that are `together` have stayed on different nodes for three leases and 5 seconds, because no " +
+			"node is eligible for all of them. Usually one group has a fault on one node, and another group on the other.",
+		impact: "the VIPs are up, but traffic that needs them on one host, as through a gateway or NAT, does not pass",
+		advice: "make one node eligible for all of the groups, and they move there; `quorate explain GROUP` shows " +
+			"the faults, drains, roles and priorities that rule out each node",
+		topic: "priorities.md#keep-groups-together-or-apart",
+	},
 	finding.Standby: {
 		cause: "Every node other than the owner is drained, stopping, unreachable, ineligible or a witness, or " +
 			"has priority 0 for the group. This is also reported if another host uses an address that was " +

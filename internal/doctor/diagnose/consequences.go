@@ -136,6 +136,7 @@ func listConsequences(links []link) {
 		for causeOf[root] != nil {
 			root = causeOf[root]
 		}
+		root.hasClientFacingEffect = root.hasClientFacingEffect || slices.Contains(clientFacing, effect.Code)
 		line := effect.asConsequenceOf(causeOf[effect])
 		switch n := len(root.Consequences); {
 		case line == "", slices.Contains(root.Consequences, line), n > maxConsequences:

@@ -128,6 +128,9 @@ var explanations = []explanation{
 	{codesOf(finding.ARPIgnore, finding.RPFilter), codesOf(finding.Unanswered), sameNode},
 	{codes{codeSuccessorMissing}, codes{codeVotersMissing}, anySubject},
 
+	// A fault keeps one of several groups that belong together from the owner of another.
+	{append(ineligibleCodes(eligibility.Faults()...), codeOf(finding.Check)), codesOf(finding.SplitGroups), keepsGroupsApart},
+
 	// A fault of a standby leaves a group without one.
 	{codesOf(finding.NodeSilent, finding.NodeUnable), codesOf(finding.Standby, finding.DuplicateAddress), isAmongPeers},
 	{standbyFaultCodes, codesOf(finding.Standby), isStandbyOfGroup},
@@ -151,12 +154,14 @@ func mayExplain(cause, effect nodestatus.Code) bool {
 
 // clientFacing are the codes of the warnings during which clients may not be served although the
 // VIPs are up.
-var clientFacing = codes{codeOwnerFailing, codeOwnerLowered, codeOf(finding.HookFailed), codeOf(finding.Flapping)}
+var clientFacing = codes{codeOwnerFailing, codeOwnerLowered, codeOf(finding.HookFailed), codeOf(finding.Flapping),
+	codeOf(finding.SplitGroups)}
 
-// urgency ranks findings by severity, except that a warning about the clients' service comes before the
-// findings about the next failover. Greater values are more urgent.
+// urgency ranks findings by severity, except that a warning about the clients' service, or its cause, comes
+// before the findings about the next failover. Greater values are more urgent.
 func (f *Finding) urgency() int {
-	if f.Severity == finding.Warning && slices.Contains(clientFacing, f.Code) {
+	isAboutClients := f.Severity == finding.Warning && slices.Contains(clientFacing, f.Code)
+	if isAboutClients || f.hasClientFacingEffect && f.Severity <= finding.Broken {
 		return 2*int(finding.Broken) + 1
 	}
 	return 2 * int(f.Severity)

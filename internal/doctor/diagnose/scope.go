@@ -75,6 +75,14 @@ func isStandbyOfGroup(cause, effect *Finding) bool {
 	return slices.Contains(cause.Groups, effect.Groups[0]) || slices.Contains(cause.scope.lostGroups, effect.Groups[0])
 }
 
+// keepsGroupsApart reports whether the cause is a fault of a node that owns some of the effect's groups, and
+// affects one of these groups.
+func keepsGroupsApart(cause, effect *Finding) bool {
+	isSplit := func(group string) bool { return slices.Contains(effect.Groups, group) }
+	affectsGroups := slices.ContainsFunc(cause.Groups, isSplit) || slices.ContainsFunc(cause.scope.lostGroups, isSplit)
+	return isAmongPeers(cause, effect) && affectsGroups
+}
+
 func sameSubject(cause, effect *Finding) bool { return cause.Subject == effect.Subject }
 
 // failedPaths returns the paths that a finding is about. A peer's report of several paths names only

@@ -34,7 +34,7 @@ var masks = []struct {
 	replacement string
 }{
 	{regexp.MustCompile(`; fence bpf.*`), "; ..."},
-	{regexp.MustCompile(`(?m)^(web  +\S+  +\S.*?  +)\S.*?(  10\.0\.\d+\.200/24)`), "$1...  ...  ...$2"},
+	{regexp.MustCompile(`(?m)^((?:web|wan)  +\S+  +\S.*?  +)\S.*?(  10\.0\.\d+\.20[01]/24)`), "$1...  ...  ...$2"},
 	{regexp.MustCompile(`(?m)(:7950  +)leader(, |$)`), "$1"},
 	{regexp.MustCompile(`(instance|forget) [0-9a-f]{8}`), "$1 ..."},
 	{regexp.MustCompile(`(failovers in) \w+`), "$1 ..."},
