@@ -71,7 +71,8 @@ another one explains is at most a consequence below its cause; --json lists them
 while fewer than three nodes vote although peers and the witness name three or more, while the
 voters are changing, and while a node that auto_rejoin removed has no successor. It waits while a
 VIP is about to come up, and while stopping an owner would take its VIPs down, or move them from a
-healthy node to one that fails a health check, unless priorities, roles or drains leave no standby.
+node that serves the clients to one that fails a health check, is cut off from the LAN, or has a
+host setting that blocks them, unless priorities, roles or drains leave no standby.
 It waits while a node would not come back after a restart, for example because its file is invalid.
 A voter counts as ready only once it has said so after the command began, which can take a lease.
 The command waits for a node that is switching to another witness, but not for the witness while
@@ -163,12 +164,12 @@ type statusWaiter struct {
 
 // isDone reports whether st, which was taken at now, ends the wait. The wait for a cluster that seems to
 // recover is limited, because only a VIP's owner may know that the outage lasts. A rolling upgrade would
-// otherwise stall at every other node.
+// otherwise stall at every other node. The same limit applies to a report that may never come.
 func (w *statusWaiter) isDone(st nodestatus.Status, now time.Time) bool {
 	if waitReason(st, true) != "" || isVerdictPending(st) {
 		return false
 	}
-	if !isRecovering(st) {
+	if !isRecovering(st) && !diagnose.AwaitsLANReport(st) {
 		return true
 	}
 	if w.recoveryDeadline.IsZero() {

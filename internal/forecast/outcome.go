@@ -3,7 +3,6 @@ package forecast
 import (
 	"cmp"
 	"fmt"
-	"net/netip"
 	"slices"
 	"strings"
 
@@ -30,6 +29,10 @@ func (s *scenario) outcome(g *fsm.Group, isUntested bool) nodestatus.Outcome {
 		return s.lackOfReport(unreported[0])
 	}
 	if o := s.obstacleToTakeover(g, successors); o.Result != "" {
+		if o.Code == nodestatus.CodeUnreliable { // if the failover works, the successor still has its fault
+			o.KnownFault = s.knownFault(g, successors)
+			o.ByDesign = o.KnownFault != "" && s.hasDrainedStandby(g)
+		}
 		return o
 	}
 	o := s.takeover(g, successors)
@@ -42,7 +45,10 @@ func (s *scenario) outcome(g *fsm.Group, isUntested bool) nodestatus.Outcome {
 		o.Successors = append(o.Successors, s.members[i].node.Name)
 	}
 	slices.Sort(o.Successors)
-	o.ByDesign = o.Result == nodestatus.ResultUnhealthy && s.hasDrainedStandby(g)
+	if o.Result == nodestatus.ResultUnhealthy {
+		o.KnownFault = s.knownFault(g, successors)
+		o.ByDesign = s.hasDrainedStandby(g)
+	}
 	o.Notes = append(o.Notes, s.failedStartNotes(g)...)
 	if isUntested {
 		o.Notes = append(o.Notes, "the service starts only then, and cannot be tested beforehand")
@@ -275,10 +281,9 @@ func (s *scenario) takeover(g *fsm.Group, successors []int) nodestatus.Outcome {
 				failed.Repair(m.node.Name))
 		}
 		for _, setting := range m.Settings {
-			subject := fmt.Sprintf("a host setting on %s (finding %s) ", m.node.Name, setting.ID)
-			isBlocked := func(a netip.Addr) bool { return slices.Contains(setting.Addresses, a.String()) }
+			subject := describeSetting(m, setting) + " "
 			switch {
-			case slices.ContainsFunc(g.Addrs(), isBlocked):
+			case blocksAny(setting, g.Addrs()...):
 				setUnhealthy(nodestatus.CodeHostSetting, subject+"blocks one of the VIPs", "")
 			case setting.IsTruncated:
 				setUnhealthy(nodestatus.CodeHostSetting, subject+"blocks many VIPs", "")

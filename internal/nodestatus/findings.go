@@ -71,6 +71,8 @@ type ReportedFinding struct {
 	LossyPeers []string `json:"lossy_peers,omitempty"`
 	// In a note about check-failed: interface-down if only tracked interfaces fail.
 	FailingCode Code `json:"failing_code,omitempty"`
+	// In a note about no-lan: the node is cut off from a LAN now, and does not just wait for it to stay up.
+	LostLAN bool `json:"lost_lan,omitempty"`
 }
 
 // IsNote reports whether r only adds details to a finding that the receiver makes itself.

@@ -19,6 +19,9 @@ type Caveats struct {
 	// HasLANFault means that the status has a finding about a LAN that the node does not reach. Without one,
 	// a node that reports a lack of LAN is only waiting for proof.
 	HasLANFault bool
+	// HasLostLAN means that the node has evidence that it is cut off from a LAN now. HasLANFault is also true
+	// during the hold-down after a repair, and for a peer that has lacked proof for long.
+	HasLostLAN bool
 	// Unstartable lists the groups whose before_active hook the node cannot run, sorted by name.
 	Unstartable []string
 	// MoreUnstartable means that Unstartable is incomplete.
@@ -54,6 +57,7 @@ func hasClearLoss(m nodestatus.MemberStatus) bool {
 func CaveatsOf(s *nodestatus.Status, m nodestatus.MemberStatus) (c Caveats) {
 	if m.Name == s.Node {
 		c.HasLANFault = slices.ContainsFunc(s.VIPs, func(v nodestatus.VIPStatus) bool { return v.FailingCode == codeLacksLAN })
+		c.HasLostLAN = slices.ContainsFunc(s.VIPs, func(v nodestatus.VIPStatus) bool { return v.LostLAN })
 		c.Lossy = slices.ContainsFunc(s.Members, hasClearLoss)
 		c.TakenAddress = slices.ContainsFunc(s.VIPs, func(v nodestatus.VIPStatus) bool { return v.Conflict != nil })
 		for _, setting := range s.Settings {
@@ -69,6 +73,7 @@ func CaveatsOf(s *nodestatus.Status, m nodestatus.MemberStatus) (c Caveats) {
 		switch {
 		case r.ID == finding.Unfit && r.IsNote():
 			mapsx.Set(&c.Causes, strings.TrimPrefix(string(r.Code), unfitCodePrefix), r.Message)
+			c.HasLostLAN = c.HasLostLAN || r.LostLAN
 		case r.ID == finding.PacketLoss:
 			c.Lossy = true
 		case r.ID == finding.Program:

@@ -98,6 +98,7 @@ func ineligibilityNote(
 		if len(texts) < maxDetails && !slices.Contains(texts, text) {
 			texts = append(texts, text)
 		}
+		note.LostLAN = note.LostLAN || v.LostLAN
 		onlyInterfaces = onlyInterfaces && v.FailingCode == nodestatus.CodeInterfaceDown
 		if note.Interface == "" || nodeInterface != nil && isOrIsVLANOf(note.Interface, nodeInterface.Name) {
 			note.Interface = v.DownInterface

@@ -105,17 +105,46 @@ func forecastWaitReason(s nodestatus.Status) string {
 	return harmIfStopped(s, isUnintended)
 }
 
-// harmIfStopped warns that stopping a healthy owner would move a group to a node whose health check
-// fails. It describes the first such group for which match is true, or returns "" if there is none.
+// harmIfStopped warns that stopping an owner would move a group to a node that serves the clients worse. It
+// describes the first such group for which match is true, or returns "" if there is none.
 func harmIfStopped(s nodestatus.Status, match func(*nodestatus.VIPStatus) bool) string {
 	for i := range s.VIPs {
 		v := &s.VIPs[i]
-		isHealthy := v.IsServed() && !v.OwnerFailing && !slices.Contains(v.WeightedFaultOn, v.Owner)
-		if isHealthy && v.Forecast != nil && v.Forecast.IfStopped.Code == codeCheckFailed && match(v) {
-			return fmt.Sprintf("stopping %s would move %s to an unhealthy node: %s", v.Owner, v.Name, v.Forecast.IfStopped.Reason)
+		if fault := successorFault(v); fault != "" && match(v) {
+			return fmt.Sprintf("stopping %s would move %s to an unhealthy node: %s", v.Owner, v.Name, fault)
 		}
 	}
 	return ""
+}
+
+// successorFault returns the fault that makes the next owner of a group worse than the present one, or "".
+// A fault that all nodes share must not keep them from being restarted.
+func successorFault(v *nodestatus.VIPStatus) string {
+	if !v.IsServed() || v.OwnerFailing || v.Forecast == nil {
+		return ""
+	}
+	switch o := &v.Forecast.IfStopped; {
+	case o.KnownFault != "" && !slices.Contains(v.NoLAN, v.Owner):
+		return o.KnownFault
+	case o.Code == codeCheckFailed && !slices.Contains(v.WeightedFaultOn, v.Owner): // includes weighted health checks
+		return o.Reason
+	}
+	return ""
+}
+
+// AwaitsLANReport reports whether a peer that would take over a group lacks the LAN, and has yet to say whether
+// it is cut off. That note arrives a few seconds after the renewals show the lack, and never if the peer has
+// no evidence either way.
+func AwaitsLANReport(s nodestatus.Status) bool {
+	isSilent := func(node string) bool {
+		m := findMember(s, node)
+		_, hasDetails := findDetails(m, unfitCode(string(codeLacksLAN)))
+		return len(m.Ineligible[string(codeLacksLAN)]) > 0 && !hasDetails
+	}
+	return slices.ContainsFunc(s.VIPs, func(v nodestatus.VIPStatus) bool {
+		return v.Forecast != nil && !v.Forecast.IfStopped.ByDesign && v.Forecast.IfStopped.Code == codeLacksLAN &&
+			slices.ContainsFunc(v.Forecast.IfStopped.Successors, isSilent)
+	})
 }
 
 // checkStandbys adds doctor's verdict on the successor of each served group. An unhealthy successor

@@ -149,3 +149,33 @@ func (h *host) wantBundleWithoutClient() {
 			hasClient, hasFinding)
 	}
 }
+
+// TestWaitForStandbyWithoutLAN cuts the standby off from the VIP's LAN, which the nodes do not use themselves.
+// After the repair, the wait must not last for the hold-down.
+func TestWaitForStandbyWithoutLAN(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	s := newSite(t, shapes[2])
+	for i, h := range s.hosts {
+		h.must(h.AttachToSecondNetwork(i + 1))
+	}
+	s.form()
+	s.moveVIPToServiceLAN()
+	standby := s.hosts[1]
+	s.hosts[2].stopService() // n3 still answers on the LAN, but cannot take over
+	awaitWait := func(what string, wantError bool) {
+		for _, h := range s.hosts {
+			s.await(what+" on "+h.Name, func() string {
+				out, err := h.run("status", "--wait", "1s")
+				if (err != nil) == wantError && bytes.Contains(out, []byte("n2, UNHEALTHY")) {
+					return ""
+				}
+				return fmt.Sprintf("%s(error %v), want an unhealthy successor, and an error: %t", out, err, wantError)
+			})
+		}
+	}
+	standby.shell("tc qdisc add dev eth1 root pfifo limit 0")
+	awaitWait("status --wait fails", true)
+	standby.shell("tc qdisc del dev eth1 root")
+	awaitWait("status --wait succeeds during the hold-down", false)
+}
