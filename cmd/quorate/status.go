@@ -71,8 +71,8 @@ another one explains is at most a consequence below its cause; --json lists them
 while fewer than three nodes vote although peers and the witness name three or more, while the
 voters are changing, and while a node that auto_rejoin removed has no successor. It waits while a
 VIP is about to come up, and while stopping an owner would take its VIPs down, or move them from a
-node that serves the clients to one that fails a health check, is cut off from the LAN, or has a
-host setting that blocks them, unless priorities, roles or drains leave no standby.
+node that serves the clients to one that fails a health check or is known to be cut off from the
+LAN, unless priorities, roles or drains leave no standby.
 It waits while a node would not come back after a restart, for example because its file is invalid.
 A voter counts as ready only once it has said so after the command began, which can take a lease.
 The command waits for a node that is switching to another witness, but not for the witness while

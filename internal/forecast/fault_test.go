@@ -40,13 +40,13 @@ func TestWaitForUnhealthySuccessor(t *testing.T) {
 		code    nodestatus.Code // of the forecast
 		want    string          // part of the reason to wait; empty if there is none
 	}{
-		"it is cut off from the LAN":     {func(f *fixture) { f.lackLAN(true) }, "no-lan", "n2 cannot reach the LAN"},
-		"its LAN has just been repaired": {func(f *fixture) { f.lackLAN(false) }, "no-lan", ""},
-		"it has no proof of its LAN":     {reports(election.UnfitNoLAN), "no-lan", ""},
-		"it has lost its own address":    {reports(election.UnfitNoAdvertSource), "no-source-address", ""},
-		"it is backing off":              {reports(election.UnfitBackoff), nodestatus.IneligibleCode(election.UnfitBackoff), ""},
-		"it fails a health check":        {reports(election.UnfitCheckFailed), "check-failed", "n2 fails a health check"},
-		"a host setting blocks the VIP":  {(*fixture).blockVIP, "host-setting", "a host setting on n2"},
+		"it is cut off from the LAN":       {func(f *fixture) { f.lackLAN(true) }, "no-lan", "n2 cannot reach the LAN"},
+		"its LAN has just been repaired":   {func(f *fixture) { f.lackLAN(false) }, "no-lan", ""},
+		"it has no proof of its LAN":       {reports(election.UnfitNoLAN), "no-lan", ""},
+		"it has lost its own address":      {func(f *fixture) { f.report("n2", election.GroupState{NoAddress: true}) }, "no-source-address", ""},
+		"it is backing off":                {reports(election.UnfitBackoff), nodestatus.IneligibleCode(election.UnfitBackoff), ""},
+		"it fails a health check":          {reports(election.UnfitCheckFailed), "check-failed", "n2 fails a health check"},
+		"a host setting may block the VIP": {(*fixture).blockVIP, "host-setting", ""},
 		"it has no BGP session": {func(f *fixture) {
 			f.configure(func(_ *fsm.Document, g *fsm.Group) {
 				g.Announce.By = fsm.AnnounceByBGP
@@ -68,21 +68,10 @@ func TestWaitForUnhealthySuccessor(t *testing.T) {
 			f.Drain(2)
 			f.lackLAN(true)
 		}, "no-lan", ""},
-		"the owner has the same host setting": {func(f *fixture) {
-			f.moveToN3(0)
-			f.blockVIP()
-			f.reported["n3"] = f.reported["n2"]
-		}, "host-setting", ""},
-		"a hook may change the host setting": {func(f *fixture) {
-			f.configure(func(_ *fsm.Document, g *fsm.Group) {
-				g.Hooks = fsm.Hooks{Active: []string{"/bin/true"}, Timeout: time.Second}
-			})
-			f.blockVIP()
-		}, "host-setting", ""},
-		"a doubt comes before a known fault": {func(f *fixture) {
-			f.unfit("n2", election.UnfitNoAdvertSource)
-			f.blockVIP()
-		}, "no-source-address", "a host setting on n2"},
+		"it has lost its address and its LAN": {func(f *fixture) {
+			f.lackLAN(true)
+			f.report("n2", election.GroupState{Unfit: election.UnfitNoLAN, NoAddress: true, Since: time.Minute})
+		}, "no-lan", "n2 cannot reach the LAN"},
 		"it fails a health check, and loses packets": {func(f *fixture) {
 			f.unfit("n2", election.UnfitCheckFailed)
 			f.edit("n2", func(r *election.Renewal) { r.Health.HeavyLoss = true })

@@ -3,6 +3,7 @@ package forecast
 import (
 	"cmp"
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -281,9 +282,10 @@ func (s *scenario) takeover(g *fsm.Group, successors []int) nodestatus.Outcome {
 				failed.Repair(m.node.Name))
 		}
 		for _, setting := range m.Settings {
-			subject := describeSetting(m, setting) + " "
+			subject := fmt.Sprintf("a host setting on %s (finding %s) ", m.node.Name, setting.ID)
+			isBlocked := func(a netip.Addr) bool { return slices.Contains(setting.Addresses, a.String()) }
 			switch {
-			case blocksAny(setting, g.Addrs()...):
+			case slices.ContainsFunc(g.Addrs(), isBlocked):
 				setUnhealthy(nodestatus.CodeHostSetting, subject+"blocks one of the VIPs", "")
 			case setting.IsTruncated:
 				setUnhealthy(nodestatus.CodeHostSetting, subject+"blocks many VIPs", "")

@@ -28,8 +28,6 @@ type world struct {
 	// affinityRoots is the result of fsm.Document.AffinityRoots.
 	affinityRoots []int
 	checkWeights  map[string]int // the result of fsm.Document.CheckWeights
-	// preparesHost is the result of groupsThatPrepareHost. It is set only if a member has a host setting.
-	preparesHost map[string]bool
 }
 
 // A member is one node of a world.
@@ -73,9 +71,6 @@ func newWorld(s *nodestatus.Status, in *placement.Inputs) *world {
 	}
 	for _, m := range s.OutgoingVoters {
 		w.addMember(s, fsm.Node{}, m)
-	}
-	if slices.ContainsFunc(w.members, func(m member) bool { return len(m.Settings) > 0 }) {
-		w.preparesHost = groupsThatPrepareHost(&in.State.Document, w.affinityRoots)
 	}
 	if w.blind.Result == "" {
 		w.blind = w.whyErratic()

@@ -32,7 +32,7 @@ type Outcome struct {
 	Code   Code   `json:"code,omitempty"`
 	Reason string `json:"reason,omitempty"` // Human-readable reason for any result but healthy.
 	// Human-readable fault with which a successor is known not to serve the clients. It is absent for a mere
-	// doubt, for a weighted health check, and for a host setting that the owner has too.
+	// doubt, a weighted health check or a host setting.
 	KnownFault string `json:"known_fault,omitempty"`
 	// How to remove the reason, if it lies with the other nodes.
 	Advice string `json:"do,omitempty"`
