@@ -36,8 +36,8 @@ type Candidate struct {
 	// Whether the node is eligible for the group and those that move with it.
 	Fit bool     `json:"fit"`
 	Why []string `json:"why"` // arguments for and against this node
-	// Reasons that the node reports for being ineligible for the group or those that move with it,
-	// such as check-failed. The daemon fills them in from lease renewals.
+	// Faults that the node reports for the group or those that move with it, such as check-failed.
+	// All make it ineligible, except for no-source-address while no other node is better off.
 	Unfit []string `json:"unfit,omitempty"`
 }
 

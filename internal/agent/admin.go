@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
@@ -20,11 +21,26 @@ var errMoveUnsupported = errors.New("groups cannot be moved with election: vrrp,
 // Move makes a node the owner of a group and returns once the assignment is committed. The node
 // starts serving the group only after the previous owner has released it; use Status to follow the
 // progress.
+//
+// A move makes the node forget that it has lost its own address. A replica cannot get the group, so it forgets the
+// loss when it refuses a move to itself.
 func (a *Agent) Move(ctx context.Context, group, node string) error {
 	if a.cluster == nil {
 		return errMoveUnsupported
 	}
-	return a.runCommand(ctx, func() (fsm.Command, error) { return a.cluster.Controller.Move(group, node) })
+	refusal := a.runCommand(ctx, func() (fsm.Command, error) { return a.cluster.Controller.Move(group, node) })
+	if !errors.Is(refusal, core.ErrReplicaLostAddress) {
+		return refusal
+	}
+	if node != a.cfg.Core.Self.Name {
+		return fmt.Errorf("%w; if it needs none, run this command on %s", refusal, node)
+	}
+	_, err := query(ctx, a, func() struct{} {
+		a.cluster.ForgetAddressLosses(group)
+		a.step(a.eventTime(), core.TimerFired{})
+		return struct{}{}
+	})
+	return cmp.Or(err, fmt.Errorf("%w, which now counts as intended", refusal))
 }
 
 // Drain prevents a node from owning groups, or allows it again if drained is false. It returns once

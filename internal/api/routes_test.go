@@ -262,3 +262,13 @@ func FuzzReadBody(f *testing.F) {
 		}
 	})
 }
+
+func TestMoveWarnsOfLostAddress(t *testing.T) {
+	lost := map[string][]string{"no-source-address": {"web"}}
+	st := nodestatus.Status{Node: "n1", Members: []nodestatus.MemberStatus{{Name: "n2", Ineligible: lost}, {Name: "n3"}}}
+	for node, want := range map[string]bool{"n1": true, "n2": true, "n3": false} {
+		if got := hasLostAddress(st, nodestatus.VIPStatus{Name: "web", FailingCode: "no-source-address"}, node); got != want {
+			t.Errorf("hasLostAddress(%s) = %t, want %t", node, got, want)
+		}
+	}
+}

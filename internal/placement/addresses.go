@@ -1,6 +1,7 @@
 package placement
 
 import (
+	"maps"
 	"math"
 	"slices"
 
@@ -22,6 +23,7 @@ func (in *Inputs) compareAddresses(v fsm.PlacementView) {
 	if !in.anyReport(Report.LacksAddress) {
 		return
 	}
+	views := maps.Clone(v.Nodes) // v stays as it is until all comparisons are made
 	for _, set := range in.affinitySets() {
 		var sound []fsm.InstanceID
 		lacking := map[fsm.InstanceID][]*fsm.Group{}
@@ -35,22 +37,26 @@ func (in *Inputs) compareAddresses(v fsm.PlacementView) {
 		}
 		sound = in.likelyOwners(v, set, sound)
 		for id, groups := range lacking {
-			n := v.Nodes[id]
+			n := views[id]
 			isOutdone := slices.ContainsFunc(sound, func(other fsm.InstanceID) bool {
 				hasWorseWeights := func(g *fsm.Group) bool { return v.Nodes[other].Adjust[g.Name] < n.Adjust[g.Name] }
 				return !slices.ContainsFunc(set, hasWorseWeights)
 			})
 			for _, g := range groups {
-				if isOutdone {
+				noAdverts := in.Nodes[id].Reports[g.Name].NoAdverts
+				// With this setting, the node would keep the VIPs when an external router takes over.
+				risksTwoOwners := noAdverts && g.VRRP.Outranked == fsm.OutrankedHold
+				if isOutdone || risksTwoOwners && in.anyNodeCanAdvertise(v, g) {
 					mapsx.Set(&n.NoAddress, g.Name, true)
 				}
-				if in.Nodes[id].Reports[g.Name].NoAdverts && in.ownerSendsAdverts(g) {
+				if noAdverts && in.ownerSendsAdverts(g) {
 					mapsx.Set(&n.NoAdverts, g.Name, true)
 				}
 			}
-			v.Nodes[id] = n
+			views[id] = n
 		}
 	}
+	maps.Copy(v.Nodes, views)
 }
 
 // likelyOwners returns those of the nodes that own the groups in set, or have had the fewest failures with them.
@@ -110,6 +116,16 @@ func (in *Inputs) ownerKeepsServing(g *fsm.Group) bool {
 // ownerSendsAdverts reports whether the owner of g keeps the external VRRP routers from taking over.
 func (in *Inputs) ownerSendsAdverts(g *fsm.Group) bool {
 	return g.VRRP.ID != 0 && in.ownerKeepsServing(g) && !in.Nodes[in.Owner(g.Name)].Reports[g.Name].NoAdverts
+}
+
+// anyNodeCanAdvertise reports whether some node has no fault for g, and can send its adverts.
+func (in *Inputs) anyNodeCanAdvertise(v fsm.PlacementView, g *fsm.Group) bool {
+	for id, n := range in.Nodes {
+		if !n.Reports[g.Name].NoAdverts && in.isSound(v, g, id) {
+			return true
+		}
+	}
+	return false
 }
 
 // anyReport reports whether match is true for any report of any node.

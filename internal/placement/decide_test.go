@@ -66,6 +66,7 @@ var (
 )
 
 func withVRRP(g *fsm.Group)    { g.VRRP.ID = 51 }
+func withHold(g *fsm.Group)    { g.VRRP = fsm.VRRP{ID: 51, Outranked: fsm.OutrankedHold} }
 func withRelease(g *fsm.Group) { g.WhenAllFail = fsm.AllFailRelease }
 
 func TestLostAddressCountsOnlyAgainstABetterNode(t *testing.T) {
@@ -87,6 +88,8 @@ func TestLostAddressCountsOnlyAgainstABetterNode(t *testing.T) {
 		"the owner's weights are lowered":   {reports{lowered, lowered, noAddress}, nil, "n3"},
 		"only an unproven node is sound":    {reports{unproven, lowered, noAddress}, nil, "n3"},
 		"the owner sends adverts":           {reports{noAdverts, failing, noAdverts}, withVRRP, ""},
+		"the owner would yield to a router": {reports{lowered, noAdverts, failing}, withVRRP, ""},
+		"the owner would not yield":         {reports{lowered, noAdverts, failing}, withHold, "n1"},
 		"the owner has lost its carrier":    {reports{failing, noCarrier, noAdverts}, withVRRP, "n3"},
 		"the adverts use another interface": {reports{failing, failing, noAddress}, withVRRP, "n3"},
 	} {
@@ -111,6 +114,8 @@ func TestLostAddressCausesNoCycle(t *testing.T) {
 		g.Priority = map[string]uint8{}
 		if sometimes() {
 			withVRRP(&g)
+		} else if sometimes() {
+			withHold(&g)
 		}
 		if sometimes() {
 			withRelease(&g)

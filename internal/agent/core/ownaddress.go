@@ -1,12 +1,17 @@
 package core
 
 import (
+	"errors"
 	"maps"
 	"net/netip"
 	"slices"
 
 	"github.com/quorate/quorate/election"
 )
+
+// ErrReplicaLostAddress is part of the refusal of a move to a node that is in another role, and has lost its own
+// address. No assignment can make such a node forget the loss.
+var ErrReplicaLostAddress = errors.New("it has also lost its own address")
 
 // LinkIPv4 describes the IPv4 addresses of an interface, apart from VIPs and link-local addresses.
 type LinkIPv4 struct {

@@ -97,24 +97,37 @@ func (gs *Groups) observeAddresses(links map[string]core.LinkIPv4) {
 	gs.trackAddressLosses(w.history.lost)
 }
 
+// hookAftermath is how long after its end a start hook can still cause an address to appear, for example
+// through a service that it has started in the background.
+const hookAftermath = time.Minute
+
 // mayHookHaveAddedAddress reports whether an address that has just appeared on an interface may come and go
-// with a group. That is so if this node has held a group on the interface since the previous
-// reconciliation, or has run a start hook of any group, since a hook can change every interface.
+// with a group. That is so if a start hook of any group has run since the previous reconciliation, because a hook
+// can change every interface, or shortly before and this node has held a group on the interface. Without a hook,
+// the address is from an administrator, or from a network manager that was slower than this daemon.
 func (gs *Groups) mayHookHaveAddedAddress(link string) bool {
-	since := gs.addresses.observedAt
+	since, endedAt := gs.addresses.observedAt, gs.addresses.startHookEndedAt
 	if since == 0 {
 		return false
 	}
-	if gs.addresses.startHookEndedAt >= since {
+	if endedAt >= since {
 		return true
 	}
+	isAftermath := endedAt != 0 && since.Sub(endedAt) < hookAftermath
 	for _, g := range gs.table.all() {
 		wasHeld := g.lifecycle.isOpen() || g.lifecycle.closedAt >= since
-		if wasHeld && g.resolved.hasVIPOn(link) || g.hooks.isStarting() {
+		if isAftermath && wasHeld && g.resolved.hasVIPOn(link) || g.hooks.isStarting() {
 			return true
 		}
 	}
 	return false
+}
+
+// ForgetAddressLosses does what a manual move of the named group to this node does to its lost addresses.
+func (gs *Groups) ForgetAddressLosses(name string) {
+	if g := gs.table.byName[name]; g != nil {
+		g.forgetAddressLosses()
+	}
 }
 
 // forgetAddressLosses is called when an operator has moved the group to this node, and has thereby declared

@@ -1,6 +1,7 @@
 package groups_test
 
 import (
+	"errors"
 	"net/netip"
 	"slices"
 	"strings"
@@ -105,13 +106,24 @@ func TestAddressOfHookIsNoLoss(t *testing.T) {
 			h.t.Fatalf("after its assignment, the group %s is %s, want active", group, got)
 		}
 	}
+	holdAfterHook := func(h addressHost, d time.Duration) {
+		hold(h, "web")
+		hold(h, "db")
+		h.finishHooks()
+		h.Advance(d)
+	}
 	for name, tt := range map[string]struct {
 		before   func(h addressHost) // runs just before an address appears on eth0
 		wantLoss []string
 	}{
-		"standby":            {func(addressHost) {}, []string{"web"}},
-		"owner":              {func(h addressHost) { hold(h, "web") }, nil},
-		"owner until now":    {func(h addressHost) { hold(h, "web"); h.assign("web", h.Other, fsm.ReasonDrain) }, nil},
+		"standby":                 {func(addressHost) {}, []string{"web"}},
+		"owner without a hook":    {func(h addressHost) { hold(h, "web") }, []string{"web"}},
+		"owner after a hook":      {func(h addressHost) { holdAfterHook(h, 50*time.Second) }, nil},
+		"owner long after a hook": {func(h addressHost) { holdAfterHook(h, 70*time.Second) }, []string{"web"}},
+		"owner until now": {func(h addressHost) {
+			holdAfterHook(h, 10*time.Second)
+			h.assign("web", h.Other, fsm.ReasonDrain)
+		}, nil},
 		"other hook runs":    {func(h addressHost) { hold(h, "db") }, nil},
 		"other hook has run": {func(h addressHost) { hold(h, "db"); h.finishHooks() }, nil},
 		"other hook has run long ago": {func(h addressHost) {
@@ -222,5 +234,21 @@ func TestMoveToOwnerForgetsAddressLoss(t *testing.T) {
 	}
 	if _, err := c.Core.Controller.Move("web", "n1"); err == nil {
 		t.Error("Move(web, n1) to an owner without a loss succeeded, want an error")
+	}
+}
+
+// No move can give a replica the group, and it must still be possible to end its warning.
+func TestReplicaForgetsAddressLoss(t *testing.T) {
+	s := newRoleStandby(t)
+	s.SetCheckResult("primary", false)
+	s.LostAddress = []string{"eth0"}
+	s.Advance(lossReportTime)
+	if _, err := s.Core.Controller.Move("web", s.Self.Name); !errors.Is(err, core.ErrReplicaLostAddress) {
+		t.Fatalf("Move() to a replica without its address has the error %v, want ErrReplicaLostAddress", err)
+	}
+	s.Core.ForgetAddressLosses("web")
+	s.Advance(lossReportTime)
+	if v := s.VIP(); v.Problem != "" {
+		t.Errorf("after the loss is forgotten, the replica has the problem %q, want none", v.Problem)
 	}
 }

@@ -96,7 +96,7 @@ func (h *groupHealth) status() (out healthSummary) {
 
 // presumesPass reports whether a health check without a result counts as passing. It does on the owner, so
 // that neither a new health check nor a restart moves the group. With when_all_fail: release, an owner that
-// has yet to serve must not bring the VIPs up on a presumption, and waits for the result instead.
+// has yet to serve must not bring the VIPs up on a presumption, and waits for a pass instead.
 func (h *groupHealth) presumesPass() bool {
 	isAssigned := !h.shared.Standalone && h.isOwner()
 	return h.lifecycle.isOpen() || h.mayInherit() || isAssigned && h.def.WhenAllFail != fsm.AllFailRelease

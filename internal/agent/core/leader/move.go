@@ -3,7 +3,9 @@ package leader
 import (
 	"fmt"
 
+	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/eligibility"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/slicesx"
@@ -25,7 +27,11 @@ func (c *Controller) Move(group, node string) (none fsm.Command, _ error) {
 		return none, fmt.Errorf("group %s is on %s already", group, node)
 	}
 	in := c.Inputs()
-	if o, found := slicesx.Find(in.Verdict(n, &g), func(o eligibility.Obstacle) bool { return o.BlocksMove() }); found {
+	verdict := in.Verdict(n, &g)
+	if o, found := slicesx.Find(verdict, func(o eligibility.Obstacle) bool { return o.BlocksMove() }); found {
+		if o.Unfit == election.UnfitRoleCheckFailed && verdict.Has(eligibility.LostAddress) {
+			return none, transientError{fmt.Errorf("node %s cannot hold group %s: %s; %w", node, group, o.Name, core.ErrReplicaLostAddress)}
+		}
 		// If this node receives from an unreachable target, a majority might soon do so as well.
 		if o.Lasting && !(o.Reason == eligibility.Unreachable && in.Nodes[n.ID].Heard) {
 			return none, refusalOf(o)
