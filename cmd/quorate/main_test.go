@@ -141,13 +141,13 @@ func (f *fakeAgent) Try(_ context.Context, req api.TryRequest, _ string) (api.Tr
 	return f.try(req)
 }
 
-func (f *fakeAgent) Move(_ context.Context, group, node string) error {
+func (f *fakeAgent) Move(_ context.Context, group, node string) (endsLoss bool, _ error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.move == nil {
-		return errors.New("unexpected call of Move")
+		return false, errors.New("unexpected call of Move")
 	}
-	return f.move(&f.state, group, node)
+	return false, f.move(&f.state, group, node)
 }
 
 func (f *fakeAgent) Release() {

@@ -134,7 +134,7 @@ func (r *drillRun) startProbes(ctx context.Context, force bool) error {
 func (r *drillRun) injectFault(ctx context.Context) error {
 	report := r.report
 	if report.Fault == "move" {
-		if err := r.Agent.Move(ctx, report.Group, report.Next); err != nil {
+		if _, err := r.Agent.Move(ctx, report.Group, report.Next); err != nil {
 			return fmt.Errorf("move %s to %s: %w", report.Group, report.Next, err)
 		}
 		return nil

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
@@ -22,25 +23,34 @@ var errMoveUnsupported = errors.New("groups cannot be moved with election: vrrp,
 // starts serving the group only after the previous owner has released it; use Status to follow the
 // progress.
 //
-// A move makes the node forget that it has lost its own address. A replica cannot get the group, so it forgets the
-// loss when it refuses a move to itself.
-func (a *Agent) Move(ctx context.Context, group, node string) error {
+// A move makes the node forget that it has lost its own address, which endsLoss reports. A replica cannot get the
+// group, so it forgets the loss when it refuses a move to itself.
+func (a *Agent) Move(ctx context.Context, group, node string) (endsLoss bool, _ error) {
 	if a.cluster == nil {
-		return errMoveUnsupported
+		return false, errMoveUnsupported
 	}
-	refusal := a.runCommand(ctx, func() (fsm.Command, error) { return a.cluster.Controller.Move(group, node) })
-	if !errors.Is(refusal, core.ErrReplicaLostAddress) {
-		return refusal
+	var hasLoss atomic.Bool // the loop may still run the validation after ctx has ended
+	err := a.runCommand(ctx, func() (fsm.Command, error) {
+		hasLoss.Store(a.cluster.Controller.HasLostAddress(group, node))
+		return a.cluster.Controller.Move(group, node)
+	})
+	if errors.Is(err, core.ErrReplicaLostAddress) {
+		return false, a.forgetLossOfReplica(ctx, group, node, err)
 	}
-	if node != a.cfg.Core.Self.Name {
-		return fmt.Errorf("%w; if it needs none, run this command on %s", refusal, node)
+	return err == nil && hasLoss.Load(), err
+}
+
+// forgetLossOfReplica ends the replica's loss if it is this node, and adds the outcome to the refusal of the move.
+func (a *Agent) forgetLossOfReplica(ctx context.Context, group, replica string, refusal error) error {
+	if replica != a.cfg.Core.Self.Name {
+		return fmt.Errorf("%w; if it needs none, run this command on %s", refusal, replica)
 	}
 	_, err := query(ctx, a, func() struct{} {
 		a.cluster.ForgetAddressLosses(group)
 		a.step(a.eventTime(), core.TimerFired{})
 		return struct{}{}
 	})
-	return cmp.Or(err, fmt.Errorf("%w, which now counts as intended", refusal))
+	return cmp.Or(err, fmt.Errorf("%w, but no longer reports that", refusal))
 }
 
 // Drain prevents a node from owning groups, or allows it again if drained is false. It returns once

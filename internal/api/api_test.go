@@ -17,10 +17,11 @@ import (
 // A fakeAgent is an Agent whose methods call the given functions.
 type fakeAgent struct {
 	Admin
-	status func(context.Context) (nodestatus.Status, error)
-	move   func(group, node string) error
-	doctor func(DoctorRequest) (doctor.Report, error)
-	try    func(TryRequest) (TryReport, error)
+	status   func(context.Context) (nodestatus.Status, error)
+	move     func(group, node string) error
+	endsLoss bool // the result of Move
+	doctor   func(DoctorRequest) (doctor.Report, error)
+	try      func(TryRequest) (TryReport, error)
 
 	mu       sync.Mutex
 	released int
@@ -34,7 +35,9 @@ func (f *fakeAgent) VRRP(ctx context.Context) (VRRP, error) {
 	return VRRP{Node: st.Node}, err
 }
 
-func (f *fakeAgent) Move(_ context.Context, group, node string) error { return f.move(group, node) }
+func (f *fakeAgent) Move(_ context.Context, group, node string) (endsLoss bool, _ error) {
+	return f.endsLoss, f.move(group, node)
+}
 
 func (f *fakeAgent) Doctor(_ context.Context, req DoctorRequest) (doctor.Report, error) {
 	return f.doctor(req)

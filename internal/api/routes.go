@@ -13,7 +13,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/election/peerlink"
 	"github.com/quorate/quorate/election/raftnode"
 	"github.com/quorate/quorate/fsm"
@@ -220,7 +219,8 @@ func (h *handler) handleMove(r *http.Request, req MoveRequest) (any, error) {
 		return nil, err
 	}
 	before := FindGroup(st, req.Group)
-	if err := h.agent.Move(ctx, req.Group, req.Node); err != nil {
+	endsLoss, err := h.agent.Move(ctx, req.Group, req.Node)
+	if err != nil {
 		return nil, fmt.Errorf("move %s to %s: %w", req.Group, req.Node, err)
 	}
 	after := before
@@ -249,22 +249,11 @@ func (h *handler) handleMove(r *http.Request, req MoveRequest) (any, error) {
 		m.Warning = fmt.Sprintf("%s has not confirmed that it can reach the LAN of %s (no-lan), which is normal "+
 			"just after a start; if this lasts for a minute, the group moves to another node", req.Node, req.Group)
 	}
-	if hasLostAddress(st, before, req.Node) {
-		m.Warning = humanize.JoinNonEmpty("; ", m.Warning, req.Node+" has lost its own address on the interface of "+
-			req.Group+", which now counts as intended; check that clients behind a router still get replies")
+	if endsLoss {
+		m.Warning = humanize.JoinNonEmpty("; ", m.Warning, req.Node+" has lost its own address on an interface that "+
+			req.Group+" needs, and no longer reports that; check that clients behind a router still get replies")
 	}
 	return m, nil
-}
-
-// hasLostAddress reports whether the status says that a node has lost its own address for the group v.
-func hasLostAddress(st nodestatus.Status, v nodestatus.VIPStatus, node string) bool {
-	code := nodestatus.IneligibleCode(election.UnfitNoAdvertSource)
-	if node == st.Node {
-		return v.ProblemCode == code || v.FailingCode == code
-	}
-	return slices.ContainsFunc(st.Members, func(m nodestatus.MemberStatus) bool {
-		return m.Name == node && slices.Contains(m.Ineligible[string(code)], v.Name)
-	})
 }
 
 func (h *handler) handleRelease(r *http.Request, _ struct{}) (any, error) {

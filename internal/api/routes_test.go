@@ -264,11 +264,12 @@ func FuzzReadBody(f *testing.F) {
 }
 
 func TestMoveWarnsOfLostAddress(t *testing.T) {
-	lost := map[string][]string{"no-source-address": {"web"}}
-	st := nodestatus.Status{Node: "n1", Members: []nodestatus.MemberStatus{{Name: "n2", Ineligible: lost}, {Name: "n3"}}}
-	for node, want := range map[string]bool{"n1": true, "n2": true, "n3": false} {
-		if got := hasLostAddress(st, nodestatus.VIPStatus{Name: "web", FailingCode: "no-source-address"}, node); got != want {
-			t.Errorf("hasLostAddress(%s) = %t, want %t", node, got, want)
+	synctest.Test(t, func(t *testing.T) {
+		agent := movingAgent(0, nodestatus.VIPStatus{Name: "web", Owner: "n2", Epoch: 9})
+		agent.endsLoss = true
+		const want = `"warning":"n2 has lost its own address`
+		if _, body := sendRequest(t, agent, "POST", routeMove.path, moveBody); !strings.Contains(body, want) {
+			t.Errorf("a move that ends a loss returns %s, want it to contain %s", body, want)
 		}
-	}
+	})
 }

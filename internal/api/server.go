@@ -23,8 +23,9 @@ type Agent interface {
 	Status(ctx context.Context) (nodestatus.Status, error)
 	// VRRP returns the node's virtual routers and VRRP neighbours. It fails if ctx is done first.
 	VRRP(ctx context.Context) (VRRP, error)
-	// Move assigns a group to a node and returns once the assignment is committed.
-	Move(ctx context.Context, group, node string) error
+	// Move assigns a group to a node and returns once the assignment is committed. endsLoss means that
+	// the node has lost its own address, and forgets that because of the move.
+	Move(ctx context.Context, group, node string) (endsLoss bool, _ error)
 	// Release makes this node release all its groups. It does not wait for completion.
 	Release()
 	// Doctor runs probes on every node and evaluates the results.

@@ -16,8 +16,6 @@ var ErrReplicaLostAddress = errors.New("it has also lost its own address")
 // LinkIPv4 describes the IPv4 addresses of an interface, apart from VIPs and link-local addresses.
 type LinkIPv4 struct {
 	Addrs []netip.Addr
-	// AnyExpires is true if one of the addresses has a limited lifetime, as one from DHCP has.
-	AnyExpires bool
 	// MasterHasAddr is true if Addrs is empty, and the interface is a port of a bridge or bond that
 	// has such an address.
 	MasterHasAddr bool
@@ -31,7 +29,7 @@ type AddressRecord struct {
 	Boot election.BootID
 	// Lost holds the last addresses of each interface that has lost the host's own.
 	Lost map[string][]netip.Addr
-	// FromHooks holds the addresses that are present, but are not the host's own.
+	// FromHooks holds the addresses that are present, but may have come with a group.
 	FromHooks map[string][]netip.Addr
 }
 

@@ -214,7 +214,7 @@ func (c *testCluster) moveTo(asked *host, group string, to *host) {
 	go func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 		defer cancel()
-		if err := part.Agent().Move(ctx, group, to.name()); err != nil {
+		if _, err := part.Agent().Move(ctx, group, to.name()); err != nil {
 			c.checker.tracef("move of %s to %s: %v", group, to.name(), err)
 		}
 	}()

@@ -218,12 +218,12 @@ func (c *Cluster) groups() (names []string) {
 }
 
 // Move assigns a group to a node.
-func (c *Cluster) Move(_ context.Context, group, node string) error {
+func (c *Cluster) Move(_ context.Context, group, node string) (endsLoss bool, _ error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.owners[group] = node
 	c.moves++
-	return nil
+	return false, nil
 }
 
 // Drain sets whether a node is drained. Draining moves the node's groups to the highest-numbered

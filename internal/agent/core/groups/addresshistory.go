@@ -16,8 +16,9 @@ type addressHistory struct {
 	// own has an entry for each interface that has had an own address: the addresses that it had
 	// when it last had any. The entry is empty if the interface has been deleted since.
 	own map[string][]netip.Addr
-	// fromHooks holds the current addresses of the other interfaces. They keep that status for as
-	// long as they exist, because a hook may take any time to remove them.
+	// fromHooks holds the current addresses of the other interfaces, which may have come with a group.
+	// They can also be from an administrator or a slow network manager. That shows only if they disappear
+	// although no group has left and no hook has run.
 	fromHooks map[string][]netip.Addr
 	lost      []string // the interfaces in own that lack an address now, sorted
 }
@@ -28,9 +29,9 @@ type addressObservation struct {
 	vips  []netip.Addr             // all configured VIPs
 	// isInUse reports whether any group uses the interface.
 	isInUse func(link string) bool
-	// mayBeFromHook reports whether a hook may have added an address to the interface since the
-	// previous observation.
-	mayBeFromHook func(link string) bool
+	// These report whether an address may have been added to the interface since the previous observation,
+	// or removed from it, because of a group.
+	mayHaveComeWithGroup, mayHaveLeftWithGroup func(link string) bool
 }
 
 // restoreAddressHistory returns the history that a previous run has recorded.
@@ -46,7 +47,13 @@ func restoreAddressHistory(r core.AddressRecord) addressHistory {
 func (h addressHistory) next(o addressObservation) addressHistory {
 	next := addressHistory{own: make(map[string][]netip.Addr, len(h.own))}
 	isNoVIP := func(a netip.Addr) bool { return !slices.Contains(o.vips, a) }
-	for link, had := range h.own {
+	own := maps.Clone(h.own)
+	for link, had := range h.fromHooks {
+		if len(o.links[link].Addrs) == 0 && !o.mayHaveLeftWithGroup(link) {
+			mapsx.Set(&own, link, had)
+		}
+	}
+	for link, had := range own {
 		current, exists := o.links[link]
 		isUnchanged := len(had) > 0 && slices.Equal(had, current.Addrs)
 		switch {
@@ -73,8 +80,7 @@ func (h addressHistory) next(o addressObservation) addressHistory {
 			continue
 		}
 		appeared := slicesx.Difference(current.Addrs, h.fromHooks[link])
-		// DHCP can answer after the node has taken a group, for example after a power cut.
-		if !current.AnyExpires && (len(appeared) == 0 || o.mayBeFromHook(link)) {
+		if len(appeared) == 0 || o.mayHaveComeWithGroup(link) {
 			mapsx.Set(&next.fromHooks, link, current.Addrs)
 		} else {
 			next.own[link] = current.Addrs
@@ -84,7 +90,9 @@ func (h addressHistory) next(o addressObservation) addressHistory {
 }
 
 // watchedLinks returns the value of core.Reconcile.WatchedLinks.
-func (h addressHistory) watchedLinks() []string { return slices.Sorted(maps.Keys(h.own)) }
+func (h addressHistory) watchedLinks() []string {
+	return slices.Concat(slices.Sorted(maps.Keys(h.own)), slices.Sorted(maps.Keys(h.fromHooks)))
+}
 
 // forgetLoss treats an interface that has lost its address as if it had never had one.
 func (h *addressHistory) forgetLoss(link string) {

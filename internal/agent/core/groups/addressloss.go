@@ -59,9 +59,8 @@ type addressWatch struct {
 	record  core.AddressRecord // the part of history that belongs on disk
 	// When the last successful reconciliation was requested; zero before the first. An address that it
 	// did not find has appeared since then.
-	observedAt election.Instant
-	// When a before_active or active hook of any group last finished.
-	startHookEndedAt election.Instant
+	observedAt  election.Instant
+	hookEndedAt election.Instant // when a hook of any group last finished
 }
 
 // restoreAddressLosses continues the losses that a previous run has recorded in this boot. They count at
@@ -87,40 +86,56 @@ func (gs *Groups) restoreAddressLosses() {
 func (gs *Groups) observeAddresses(links map[string]core.LinkIPv4) {
 	w := &gs.addresses
 	w.history = w.history.next(addressObservation{
-		links:         links,
-		vips:          gs.reconciliation.vips,
-		isInUse:       gs.isLinkInUse,
-		mayBeFromHook: gs.mayHookHaveAddedAddress,
+		links:                links,
+		vips:                 gs.reconciliation.vips,
+		isInUse:              gs.isLinkInUse,
+		mayHaveComeWithGroup: gs.mayHaveComeWithGroup,
+		mayHaveLeftWithGroup: gs.mayHaveLeftWithGroup,
 	})
 	w.observedAt = gs.reconciliation.startedAt
 	gs.updateAddressRecord()
 	gs.trackAddressLosses(w.history.lost)
 }
 
-// hookAftermath is how long after its end a start hook can still cause an address to appear, for example
-// through a service that it has started in the background.
-const hookAftermath = time.Minute
+// mayHaveComeWithGroup reports whether an address that has just appeared on an interface may belong to a group.
+// That is so if this node has held a group on the interface since the previous reconciliation, or has run a hook
+// of any group, since a hook can change every interface.
+func (gs *Groups) mayHaveComeWithGroup(link string) bool {
+	since := gs.addresses.observedAt
+	isHeld, releasedAt := gs.tenureOn(link)
+	return since != 0 && (isHeld || releasedAt >= since || gs.hasRunHookSince(since))
+}
 
-// mayHookHaveAddedAddress reports whether an address that has just appeared on an interface may come and go
-// with a group. That is so if a start hook of any group has run since the previous reconciliation, because a hook
-// can change every interface, or shortly before and this node has held a group on the interface. Without a hook,
-// the address is from an administrator, or from a network manager that was slower than this daemon.
-func (gs *Groups) mayHookHaveAddedAddress(link string) bool {
-	since, endedAt := gs.addresses.observedAt, gs.addresses.startHookEndedAt
-	if since == 0 {
-		return false
+// removalTime is how long after the end of a tenure, and of the hooks that follow it, a service may take to
+// remove an address.
+const removalTime = time.Minute
+
+// mayHaveLeftWithGroup reports whether an address that has just disappeared from an interface may have been removed
+// by a hook, or because this node has given up a group. The tenure may have ended with the daemon's previous run.
+func (gs *Groups) mayHaveLeftWithGroup(link string) bool {
+	since := gs.addresses.observedAt
+	isHeld, releasedAt := gs.tenureOn(link)
+	if isHeld && releasedAt < since {
+		return gs.hasRunHookSince(since)
 	}
-	if endedAt >= since {
-		return true
-	}
-	isAftermath := endedAt != 0 && since.Sub(endedAt) < hookAftermath
+	since = since.Add(-removalTime)
+	return max(releasedAt, gs.shared.StartedAt) >= since || gs.hasRunHookSince(since)
+}
+
+// tenureOn reports whether this node holds a group on the interface, and when it last gave one up there.
+func (gs *Groups) tenureOn(link string) (isHeld bool, releasedAt election.Instant) {
 	for _, g := range gs.table.all() {
-		wasHeld := g.lifecycle.isOpen() || g.lifecycle.closedAt >= since
-		if isAftermath && wasHeld && g.resolved.hasVIPOn(link) || g.hooks.isStarting() {
-			return true
+		if g.resolved.hasVIPOn(link) {
+			isHeld = isHeld || g.lifecycle.isOpen()
+			releasedAt = max(releasedAt, g.lifecycle.closedAt)
 		}
 	}
-	return false
+	return isHeld, releasedAt
+}
+
+// hasRunHookSince reports whether a hook of any group has ended since t, or has yet to end.
+func (gs *Groups) hasRunHookSince(t election.Instant) bool {
+	return gs.addresses.hookEndedAt >= t || slices.ContainsFunc(gs.table.all(), func(g *group) bool { return !g.hooks.isQuiet() })
 }
 
 // ForgetAddressLosses does what a manual move of the named group to this node does to its lost addresses.

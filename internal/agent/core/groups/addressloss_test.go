@@ -106,45 +106,46 @@ func TestAddressOfHookIsNoLoss(t *testing.T) {
 			h.t.Fatalf("after its assignment, the group %s is %s, want active", group, got)
 		}
 	}
-	holdAfterHook := func(h addressHost, d time.Duration) {
-		hold(h, "web")
-		hold(h, "db")
-		h.finishHooks()
-		h.Advance(d)
+	idle := func(addressHost) {}
+	holdWeb := func(h addressHost) { hold(h, "web") }
+	runHook := func(h addressHost) { hold(h, "db") }
+	release := func(after time.Duration) func(addressHost) {
+		return func(h addressHost) {
+			h.assign("web", h.Other, fsm.ReasonDrain)
+			h.Advance(after)
+		}
 	}
 	for name, tt := range map[string]struct {
-		before   func(h addressHost) // runs just before an address appears on eth0
-		wantLoss []string
+		// These run just before an address appears on eth0, and just before it disappears.
+		before, after func(addressHost)
+		wantLoss      bool
 	}{
-		"standby":                 {func(addressHost) {}, []string{"web"}},
-		"owner without a hook":    {func(h addressHost) { hold(h, "web") }, []string{"web"}},
-		"owner after a hook":      {func(h addressHost) { holdAfterHook(h, 50*time.Second) }, nil},
-		"owner long after a hook": {func(h addressHost) { holdAfterHook(h, 70*time.Second) }, []string{"web"}},
-		"owner until now": {func(h addressHost) {
-			holdAfterHook(h, 10*time.Second)
-			h.assign("web", h.Other, fsm.ReasonDrain)
-		}, nil},
-		"other hook runs":    {func(h addressHost) { hold(h, "db") }, nil},
-		"other hook has run": {func(h addressHost) { hold(h, "db"); h.finishHooks() }, nil},
-		"other hook has run long ago": {func(h addressHost) {
-			hold(h, "db")
-			h.finishHooks()
-			h.Advance(3 * time.Second)
-		}, []string{"web"}},
+		"appears on a standby":           {idle, release(0), true},
+		"leaves with the group":          {holdWeb, release(0), false},
+		"leaves soon after the group":    {holdWeb, release(50 * time.Second), false},
+		"leaves long after the group":    {holdWeb, release(70 * time.Second), true},
+		"leaves while the node holds on": {holdWeb, idle, true},
+		"leaves during a hook":           {holdWeb, runHook, false},
+		"leaves after a restart": {holdWeb, func(h addressHost) {
+			release(0)(h)
+			h.restart()
+			h.Advance(5 * time.Second)
+		}, false},
+		"comes and goes with another group's hook": {runHook, idle, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			h := newAddressHost(t, func(db *fsm.Group) {
-				db.Hooks = fsm.Hooks{Active: []string{"/start"}, Timeout: time.Minute}
+				db.Hooks = fsm.Hooks{Active: []string{"/start"}, Timeout: time.Hour}
 			}, "eth0")
 			tt.before(h)
 			h.HostIPv4["eth0"] = extraIPv4
-			h.Advance(2 * time.Second)
-			h.assign("web", h.Other, fsm.ReasonDrain)
-			h.restart()
-			h.Advance(5 * time.Second)
+			h.Advance(2 * time.Minute)
+			tt.after(h)
 			h.LostAddress = []string{"eth0"}
 			h.Advance(lossReportTime)
-			h.wantLosses("after a restart and the removal of the address", tt.wantLoss...)
+			if got := h.Core.Controller.LastReport(h.Self.ID, "web").NoAddress; got != tt.wantLoss {
+				t.Errorf("after the address has disappeared, the node reports NoAddress = %t, want %t", got, tt.wantLoss)
+			}
 		})
 	}
 }
@@ -201,6 +202,9 @@ func TestMoveForgetsAddressLoss(t *testing.T) {
 			h := newAddressHost(t, tt.edit)
 			h.LostAddress = []string{"eth0", "eth1"}
 			h.Advance(lossReportTime)
+			if !h.Core.Controller.HasLostAddress("web", h.Self.Name) || h.Core.Controller.HasLostAddress("web", h.Other.Name) {
+				t.Error("HasLostAddress(web) does not single out the node that has lost its address")
+			}
 			to := h.Self
 			if tt.toOther {
 				to = h.Other

@@ -146,9 +146,7 @@ func (gs *Groups) onHookFinished(ev core.HookFinished) {
 		gs.AnyGroupAdvanced = true
 	}
 	if g := gs.table.byName[ev.Group]; g != nil {
-		if g.hooks.isStarting() {
-			gs.addresses.startHookEndedAt = gs.shared.Now
-		}
+		gs.addresses.hookEndedAt = gs.shared.Now
 		before := g.service.Failure()
 		g.service.OnFinished(ev) // ignores a result that the shared leftover service has handled
 		if failure := g.service.Failure(); failure != before && failure.Hook.IsStop() {
@@ -223,11 +221,6 @@ func (gs *Groups) AllHooksFinished() bool {
 
 // isQuiet reports whether no hook or notification of the group is running, queued or postponed.
 func (h *hookDriver) isQuiet() bool { return h.service.IsQuiet() && !h.unowned.isRunning() }
-
-// isStarting reports whether a before_active or active hook is running or queued, be it a notification.
-func (h *hookDriver) isStarting() bool {
-	return h.service.Pending().IsStart() || h.service.Target().IsStart() && !h.service.IsQuiet()
-}
 
 // RerunHooks handles an operator's request to run a group's hook again. If the service has failed, it
 // starts the service without waiting for the backoff, and returns the start hook that will run.

@@ -2,6 +2,7 @@ package leader
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
@@ -42,6 +43,21 @@ func (c *Controller) Move(group, node string) (none fsm.Command, _ error) {
 		return none, transientError{fmt.Errorf("the VIPs would stay down on %s: %s", node, reason)}
 	}
 	return fsm.Command{Assign: &fsm.Assign{Group: group, Owner: n.ID, Seen: a.Epoch, Reason: fsm.ReasonMove}}, nil
+}
+
+// HasLostAddress reports whether the named node has lost its own address for a group, or for one that must be
+// together with it. A move of the group to the node ends that loss.
+func (c *Controller) HasLostAddress(group, node string) bool {
+	n, _ := c.shared.State.NodeByName(node)
+	doc := &c.shared.State.Document
+	moved := slices.IndexFunc(doc.Groups, func(g fsm.Group) bool { return g.Name == group })
+	roots := doc.AffinityRoots()
+	for i := range doc.Groups {
+		if moved >= 0 && roots[i] == roots[moved] && c.LastReport(n.ID, doc.Groups[i].Name).NoAddress {
+			return true
+		}
+	}
+	return false
 }
 
 // refusalOf returns the error for a move that the obstacle o blocks.
