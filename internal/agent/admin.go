@@ -50,7 +50,7 @@ func (a *Agent) forgetLossOfReplica(ctx context.Context, group, replica string, 
 		a.step(a.eventTime(), core.TimerFired{})
 		return struct{}{}
 	})
-	return cmp.Or(err, fmt.Errorf("%w, but no longer reports that", refusal))
+	return cmp.Or(err, fmt.Errorf("%w, and this command has cleared the warning about that", refusal))
 }
 
 // Drain prevents a node from owning groups, or allows it again if drained is false. It returns once

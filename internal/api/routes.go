@@ -251,7 +251,8 @@ func (h *handler) handleMove(r *http.Request, req MoveRequest) (any, error) {
 	}
 	if endsLoss {
 		m.Warning = humanize.JoinNonEmpty("; ", m.Warning, req.Node+" has lost its own address on an interface that "+
-			req.Group+" needs, and no longer reports that; check that clients behind a router still get replies")
+			req.Group+" needs, and this move has cleared the warning about that; check that clients behind a "+
+			"router still get replies")
 	}
 	return m, nil
 }

@@ -14,11 +14,11 @@ func findHostIPv4(v *kernel.Snapshot, watched []string) (map[string]core.LinkIPv
 		return nil, err
 	}
 	links := make(map[string]core.LinkIPv4, len(current))
-	for name, addrs := range current {
-		links[name] = core.LinkIPv4{Addrs: addrs}
+	for name, l := range current {
+		links[name] = core.LinkIPv4{Addrs: l.Addrs, AnyExpires: l.AnyExpires}
 	}
 	for _, name := range watched {
-		if len(current[name]) > 0 {
+		if len(current[name].Addrs) > 0 {
 			continue
 		}
 		masterHasAddr, err := v.MasterHasOwnIPv4(name)

@@ -36,6 +36,10 @@ func TestReconcileReportsHostIPv4(t *testing.T) {
 		"only a VIP":               {ip: "addr add 192.0.2.200/32 dev eth0", want: links{}},
 		"only link-local":          {ip: "addr add 169.254.7.7/16 dev eth0", want: links{}},
 		"only IPv6":                {ip: "addr add 2001:db8::1/64 dev eth0", want: links{}},
+		"leased address": {
+			ip:   addOwn + " valid_lft 600 preferred_lft 600",
+			want: links{"eth0": {Addrs: own.Addrs, AnyExpires: true}},
+		},
 		"port of a bridge": {
 			ip:      "link add br0 type bridge; link set eth0 master br0; addr add 192.0.2.1/24 dev br0",
 			watched: []string{"eth0"},

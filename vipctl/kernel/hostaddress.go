@@ -8,20 +8,30 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// A LinkIPv4 holds the host's own IPv4 addresses on one interface.
+type LinkIPv4 struct {
+	Addrs []netip.Addr
+	// AnyExpires is true if one of them has a limited lifetime, as an address from DHCP has.
+	AnyExpires bool
+}
+
 // OwnIPv4 returns the host's own IPv4 addresses by interface name. It omits VIPs, and the addresses on
 // the loopback interface and on virtual MAC interfaces.
-func (s *Snapshot) OwnIPv4() (map[string][]netip.Addr, error) {
+func (s *Snapshot) OwnIPv4() (map[string]LinkIPv4, error) {
 	s.k.configMu.Lock()
 	defer s.k.configMu.Unlock()
-	byIndex := map[int][]netip.Addr{}
+	byIndex := map[int]LinkIPv4{}
 	for _, a := range s.hostAddrs() {
 		// Without IFA_PROTO, hostAddrs includes the VIPs of other clusters.
 		isOtherVIP := s.isMarked(a) && s.isHeldByOtherDaemon(a.addr())
 		if a.isRoutableIPv4() && !isOtherVIP {
-			byIndex[a.index] = append(byIndex[a.index], a.addr())
+			l := byIndex[a.index]
+			l.Addrs = append(l.Addrs, a.addr())
+			l.AnyExpires = l.AnyExpires || a.flags&unix.IFA_F_PERMANENT == 0
+			byIndex[a.index] = l
 		}
 	}
-	byName := make(map[string][]netip.Addr, len(byIndex))
+	byName := make(map[string]LinkIPv4, len(byIndex))
 	for index, addrs := range byIndex {
 		switch name, err := s.k.LinkName(index); {
 		case err == nil:

@@ -16,6 +16,8 @@ var ErrReplicaLostAddress = errors.New("it has also lost its own address")
 // LinkIPv4 describes the IPv4 addresses of an interface, apart from VIPs and link-local addresses.
 type LinkIPv4 struct {
 	Addrs []netip.Addr
+	// AnyExpires is true if one of the addresses has a limited lifetime, as one from DHCP has.
+	AnyExpires bool
 	// MasterHasAddr is true if Addrs is empty, and the interface is a port of a bridge or bond that
 	// has such an address.
 	MasterHasAddr bool

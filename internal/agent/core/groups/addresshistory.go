@@ -18,7 +18,7 @@ type addressHistory struct {
 	own map[string][]netip.Addr
 	// fromHooks holds the current addresses of the other interfaces, which may have come with a group.
 	// They can also be from an administrator or a slow network manager. That shows only if they disappear
-	// although no group has left and no hook has run.
+	// at a time when no group can be the cause.
 	fromHooks map[string][]netip.Addr
 	lost      []string // the interfaces in own that lack an address now, sorted
 }
@@ -80,7 +80,8 @@ func (h addressHistory) next(o addressObservation) addressHistory {
 			continue
 		}
 		appeared := slicesx.Difference(current.Addrs, h.fromHooks[link])
-		if len(appeared) == 0 || o.mayHaveComeWithGroup(link) {
+		// DHCP can answer after the node has taken a group, for example after a power cut.
+		if !current.AnyExpires && (len(appeared) == 0 || o.mayHaveComeWithGroup(link)) {
 			mapsx.Set(&next.fromHooks, link, current.Addrs)
 		} else {
 			next.own[link] = current.Addrs

@@ -59,8 +59,9 @@ type addressWatch struct {
 	record  core.AddressRecord // the part of history that belongs on disk
 	// When the last successful reconciliation was requested; zero before the first. An address that it
 	// did not find has appeared since then.
-	observedAt  election.Instant
-	hookEndedAt election.Instant // when a hook of any group last finished
+	observedAt election.Instant
+	// When a hook of any group last finished, and when a before_active or active hook did.
+	hookEndedAt, startHookEndedAt election.Instant
 }
 
 // restoreAddressLosses continues the losses that a previous run has recorded in this boot. They count at
@@ -98,35 +99,43 @@ func (gs *Groups) observeAddresses(links map[string]core.LinkIPv4) {
 }
 
 // mayHaveComeWithGroup reports whether an address that has just appeared on an interface may belong to a group.
-// That is so if this node has held a group on the interface since the previous reconciliation, or has run a hook
-// of any group, since a hook can change every interface.
+// That is so if this node has held a group on the interface since the previous reconciliation, or has run a start
+// hook of any group, since a hook can change every interface.
 func (gs *Groups) mayHaveComeWithGroup(link string) bool {
 	since := gs.addresses.observedAt
 	isHeld, releasedAt := gs.tenureOn(link)
-	return since != 0 && (isHeld || releasedAt >= since || gs.hasRunHookSince(since))
+	hasStarted := gs.addresses.startHookEndedAt >= since ||
+		slices.ContainsFunc(gs.table.all(), func(g *group) bool { return g.hooks.isStarting() })
+	return since != 0 && (isHeld || releasedAt >= since || hasStarted)
 }
 
-// removalTime is how long after the end of a tenure, and of the hooks that follow it, a service may take to
-// remove an address.
+// removalTime is how long a service may take to remove an address after its group has left.
 const removalTime = time.Minute
 
 // mayHaveLeftWithGroup reports whether an address that has just disappeared from an interface may have been removed
-// by a hook, or because this node has given up a group. The tenure may have ended with the daemon's previous run.
+// by a hook, or because this node has given up a group.
 func (gs *Groups) mayHaveLeftWithGroup(link string) bool {
 	since := gs.addresses.observedAt
-	isHeld, releasedAt := gs.tenureOn(link)
-	if isHeld && releasedAt < since {
+	recently := since.Add(-removalTime)
+	switch isHeld, releasedAt := gs.tenureOn(link); {
+	case releasedAt != 0 && releasedAt >= recently:
+		return true
+	case isHeld:
 		return gs.hasRunHookSince(since)
 	}
-	since = since.Add(-removalTime)
-	return max(releasedAt, gs.shared.StartedAt) >= since || gs.hasRunHookSince(since)
+	// The stop hooks may have been slow, or the group may have left with the daemon's previous run.
+	return gs.hasRunHookSince(recently) || gs.shared.StartedAt >= recently
 }
 
-// tenureOn reports whether this node holds a group on the interface, and when it last gave one up there.
+// tenureOn reports whether this node holds a group on the interface, and when it last gave one up there that it
+// has not taken again. releasedAt is zero if there is none.
 func (gs *Groups) tenureOn(link string) (isHeld bool, releasedAt election.Instant) {
 	for _, g := range gs.table.all() {
-		if g.resolved.hasVIPOn(link) {
-			isHeld = isHeld || g.lifecycle.isOpen()
+		switch {
+		case !g.resolved.hasVIPOn(link):
+		case g.lifecycle.isOpen():
+			isHeld = true
+		default:
 			releasedAt = max(releasedAt, g.lifecycle.closedAt)
 		}
 	}
@@ -146,15 +155,16 @@ func (gs *Groups) ForgetAddressLosses(name string) {
 }
 
 // forgetAddressLosses is called when an operator has moved the group to this node, and has thereby declared
-// that the node can serve it as it is. That includes the groups that must follow it.
+// that the node can serve it as it is. That includes the groups that must follow it, but only the losses that the
+// node has reported for them, because the operator was warned of no other.
 func (g *group) forgetAddressLosses() {
 	gs := g.groups
-	carriesVIPs := func(link string) bool {
-		return slices.ContainsFunc(g.backoff.together, func(other *groupEnv) bool {
-			return gs.table.byName[other.name].resolved.hasVIPOn(link)
+	wasReported := func(link string) bool {
+		return gs.addressLosses[link].countsForStandby && slices.ContainsFunc(g.backoff.together, func(other *groupEnv) bool {
+			return slices.Contains(gs.table.byName[other.name].eligibility.linksThatNeedAddress(), link)
 		})
 	}
-	links := slicesx.Filter(slices.Sorted(maps.Keys(gs.addressLosses)), carriesVIPs)
+	links := slicesx.Filter(slices.Sorted(maps.Keys(gs.addressLosses)), wasReported)
 	if len(links) == 0 {
 		return
 	}

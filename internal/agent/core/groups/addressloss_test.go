@@ -221,6 +221,42 @@ func TestMoveForgetsAddressLoss(t *testing.T) {
 	}
 }
 
+// The operator cannot have meant a loss that the node has not reported for the moved group.
+func TestMoveKeepsUnreportedLoss(t *testing.T) {
+	h := newAddressHost(t, nil)
+	h.LostAddress = []string{"eth0"}
+	h.Advance(3 * time.Second)
+	h.assign("web", h.Self, fsm.ReasonMove)
+	h.Advance(lossReportTime)
+	h.wantLosses("after a move within the grace period", "web")
+
+	h = newAddressHost(t, func(db *fsm.Group) {
+		db.Addresses = []netip.Prefix{netip.MustParsePrefix("2001:db8::200/64")}
+	})
+	h.LostAddress = []string{"eth1"}
+	h.Advance(lossReportTime)
+	h.assign("db", h.Self, fsm.ReasonMove)
+	h.loadRecord()
+	if got := h.Record.Addresses.Lost; len(got) != 1 {
+		t.Errorf("after the move of an IPv6 group, the record lists the losses %v, want that of eth1", got)
+	}
+}
+
+// Of two groups on an interface, one may take an address with it while the node holds the other.
+func TestAddressLeavesWithOneOfTwoGroups(t *testing.T) {
+	c := newAddressHost(t, func(db *fsm.Group) { db.Interface = "eth0" }, "eth0")
+	c.assign("web", c.Self, fsm.ReasonDrain)
+	c.assign("db", c.Self, fsm.ReasonDrain)
+	c.Advance(5 * time.Second)
+	c.HostIPv4["eth0"] = extraIPv4
+	c.Advance(2 * time.Minute)
+	c.assign("db", c.Other, fsm.ReasonDrain)
+	c.Advance(5 * time.Second)
+	c.LostAddress = []string{"eth0"}
+	c.Advance(lossReportTime)
+	c.wantLosses("after the address has followed db")
+}
+
 func TestMoveToOwnerForgetsAddressLoss(t *testing.T) {
 	c := coretest.NewPair(t, 0)
 	c.LostAddress = []string{"eth0"}

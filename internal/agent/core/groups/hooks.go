@@ -147,6 +147,9 @@ func (gs *Groups) onHookFinished(ev core.HookFinished) {
 	}
 	if g := gs.table.byName[ev.Group]; g != nil {
 		gs.addresses.hookEndedAt = gs.shared.Now
+		if g.hooks.isStarting() {
+			gs.addresses.startHookEndedAt = gs.shared.Now
+		}
 		before := g.service.Failure()
 		g.service.OnFinished(ev) // ignores a result that the shared leftover service has handled
 		if failure := g.service.Failure(); failure != before && failure.Hook.IsStop() {
@@ -221,6 +224,11 @@ func (gs *Groups) AllHooksFinished() bool {
 
 // isQuiet reports whether no hook or notification of the group is running, queued or postponed.
 func (h *hookDriver) isQuiet() bool { return h.service.IsQuiet() && !h.unowned.isRunning() }
+
+// isStarting reports whether a before_active or active hook is running or queued, be it a notification.
+func (h *hookDriver) isStarting() bool {
+	return h.service.Pending().IsStart() || h.service.Target().IsStart() && !h.service.IsQuiet()
+}
 
 // RerunHooks handles an operator's request to run a group's hook again. If the service has failed, it
 // starts the service without waiting for the backoff, and returns the start hook that will run.
