@@ -13,7 +13,7 @@ func TestAddressHistory(t *testing.T) {
 	// A step is one observation of eth0, after the optional action.
 	type step struct {
 		action string // "restart" or "forget"
-		addrs  string // separated by spaces; or "deleted", "bridged" or "leased"
+		addrs  string // separated by spaces; or "deleted", or "bridged"
 		vip    string // an address that is configured as a VIP
 		hook   bool   // a hook may have run
 		steady bool   // no hook has run and no group has left for some time
@@ -35,8 +35,6 @@ func TestAddressHistory(t *testing.T) {
 		"address came late, and was not a hook's": {
 			{}, {addrs: a, hook: true}, {action: "restart", addrs: a}, {steady: true, lost: true}, {addrs: a}},
 		"hook's address becomes a VIP": {{addrs: a, hook: true}, {vip: a, steady: true}},
-		"DHCP answers while the node holds the group": {
-			{}, {addrs: "leased", hook: true}, {lost: true}},
 		"hook removes its address late": {
 			{}, {addrs: a, hook: true}, {addrs: a}, {addrs: a}, {}},
 		"hook's address returns without a hook": {
@@ -69,7 +67,7 @@ func TestAddressHistory(t *testing.T) {
 					links:                observeEth0(s.addrs),
 					vips:                 parseAddrs(s.vip),
 					isInUse:              func(string) bool { return !s.unused },
-					mayHaveComeWithGroup: func(string) bool { return s.hook },
+					mayHaveComeWithGroup: func(string, bool) bool { return s.hook },
 					mayHaveLeftWithGroup: func(string) bool { return !s.steady },
 				}
 				switch s.action {
@@ -91,8 +89,6 @@ func observeEth0(state string) map[string]core.LinkIPv4 {
 	switch state {
 	case "deleted":
 		return nil
-	case "leased":
-		return map[string]core.LinkIPv4{"eth0": {Addrs: parseAddrs("192.0.2.1"), AnyExpires: true}}
 	case "bridged":
 		return map[string]core.LinkIPv4{"eth0": {MasterHasAddr: true}}
 	}

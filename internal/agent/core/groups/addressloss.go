@@ -60,8 +60,6 @@ type addressWatch struct {
 	// When the last successful reconciliation was requested; zero before the first. An address that it
 	// did not find has appeared since then.
 	observedAt election.Instant
-	// When a hook of any group last finished, and when a before_active or active hook did.
-	hookEndedAt, startHookEndedAt election.Instant
 }
 
 // restoreAddressLosses continues the losses that a previous run has recorded in this boot. They count at
@@ -98,53 +96,37 @@ func (gs *Groups) observeAddresses(links map[string]core.LinkIPv4) {
 	gs.trackAddressLosses(w.history.lost)
 }
 
-// mayHaveComeWithGroup reports whether an address that has just appeared on an interface may belong to a group.
-// That is so if this node has held a group on the interface since the previous reconciliation, or has run a start
-// hook of any group, since a hook can change every interface.
-func (gs *Groups) mayHaveComeWithGroup(link string) bool {
+// mayHaveComeWithGroup reports whether an address that has just appeared on an interface may belong to one of its
+// groups. That is so if this node has run such a group's start hook, or has held the group, since the previous
+// reconciliation. A leased address needs the hook, because DHCP can answer after a takeover, as after a power cut.
+func (gs *Groups) mayHaveComeWithGroup(link string, isLeased bool) bool {
 	since := gs.addresses.observedAt
-	isHeld, releasedAt := gs.tenureOn(link)
-	hasStarted := gs.addresses.startHookEndedAt >= since ||
-		slices.ContainsFunc(gs.table.all(), func(g *group) bool { return g.hooks.isStarting() })
-	return since != 0 && (isHeld || releasedAt >= since || hasStarted)
+	return since != 0 && slices.ContainsFunc(gs.groupsOn(link), func(g *group) bool {
+		wasHeld := g.lifecycle.isOpen() || g.lifecycle.closedAt >= since
+		return g.hooks.isStarting() || g.hooks.startEndedAt >= since || wasHeld && !isLeased
+	})
 }
 
 // removalTime is how long a service may take to remove an address after its group has left.
 const removalTime = time.Minute
 
 // mayHaveLeftWithGroup reports whether an address that has just disappeared from an interface may have been removed
-// by a hook, or because this node has given up a group.
+// by a hook of one of its groups, or because this node has given up such a group.
 func (gs *Groups) mayHaveLeftWithGroup(link string) bool {
 	since := gs.addresses.observedAt
-	recently := since.Add(-removalTime)
-	switch isHeld, releasedAt := gs.tenureOn(link); {
-	case releasedAt != 0 && releasedAt >= recently:
-		return true
-	case isHeld:
-		return gs.hasRunHookSince(since)
-	}
-	// The stop hooks may have been slow, or the group may have left with the daemon's previous run.
-	return gs.hasRunHookSince(recently) || gs.shared.StartedAt >= recently
-}
-
-// tenureOn reports whether this node holds a group on the interface, and when it last gave one up there that it
-// has not taken again. releasedAt is zero if there is none.
-func (gs *Groups) tenureOn(link string) (isHeld bool, releasedAt election.Instant) {
-	for _, g := range gs.table.all() {
-		switch {
-		case !g.resolved.hasVIPOn(link):
-		case g.lifecycle.isOpen():
-			isHeld = true
-		default:
-			releasedAt = max(releasedAt, g.lifecycle.closedAt)
+	return slices.ContainsFunc(gs.groupsOn(link), func(g *group) bool {
+		if !g.hooks.isQuiet() || g.hooks.endedAt >= since {
+			return true
 		}
-	}
-	return isHeld, releasedAt
+		// The group may have left with the daemon's previous run, and its stop hook may have been slow.
+		leftAt := max(gs.shared.StartedAt, g.lifecycle.closedAt, g.hooks.endedAt)
+		return !g.lifecycle.isOpen() && since.Sub(leftAt) < removalTime
+	})
 }
 
-// hasRunHookSince reports whether a hook of any group has ended since t, or has yet to end.
-func (gs *Groups) hasRunHookSince(t election.Instant) bool {
-	return gs.addresses.hookEndedAt >= t || slices.ContainsFunc(gs.table.all(), func(g *group) bool { return !g.hooks.isQuiet() })
+// groupsOn returns the groups that have a VIP on the interface.
+func (gs *Groups) groupsOn(link string) []*group {
+	return slicesx.Filter(gs.table.all(), func(g *group) bool { return g.resolved.hasVIPOn(link) })
 }
 
 // ForgetAddressLosses does what a manual move of the named group to this node does to its lost addresses.

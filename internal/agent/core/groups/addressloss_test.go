@@ -99,51 +99,62 @@ func (h addressHost) finishHooks() {
 }
 
 func TestAddressOfHookIsNoLoss(t *testing.T) {
-	hold := func(h addressHost, group string) {
-		h.assign(group, h.Self, fsm.ReasonDrain)
-		h.Advance(5 * time.Second)
-		if got := h.Group(group).State; got != nodestatus.GroupActive {
-			h.t.Fatalf("after its assignment, the group %s is %s, want active", group, got)
+	type action func(addressHost)
+	idle := func(addressHost) {}
+	start := func(group string) action { // leaves the active hook running
+		return func(h addressHost) {
+			h.assign(group, h.Self, fsm.ReasonDrain)
+			h.Advance(5 * time.Second)
+			if got := h.Group(group).State; got != nodestatus.GroupActive {
+				h.t.Fatalf("after its assignment, the group %s is %s, want active", group, got)
+			}
 		}
 	}
-	idle := func(addressHost) {}
-	holdWeb := func(h addressHost) { hold(h, "web") }
-	runHook := func(h addressHost) { hold(h, "db") }
-	release := func(after time.Duration) func(addressHost) {
+	hold := func(h addressHost) {
+		start("db")(h)
+		h.finishHooks()
+		h.Advance(3 * time.Second)
+	}
+	release := func(after time.Duration) action {
 		return func(h addressHost) {
-			h.assign("web", h.Other, fsm.ReasonDrain)
+			h.finishHooks()
+			h.assign("db", h.Other, fsm.ReasonDrain)
 			h.Advance(after)
 		}
 	}
+	releaseAndRestart := func(h addressHost) {
+		release(0)(h)
+		h.restart()
+		h.Advance(5 * time.Second)
+	}
 	for name, tt := range map[string]struct {
-		// These run just before an address appears on eth0, and just before it disappears.
-		before, after func(addressHost)
+		// These run just before an address appears on eth1, and just before it disappears.
+		before, after action
+		isLeased      bool
 		wantLoss      bool
 	}{
-		"appears on a standby":           {idle, release(0), true},
-		"leaves with the group":          {holdWeb, release(0), false},
-		"leaves soon after the group":    {holdWeb, release(50 * time.Second), false},
-		"leaves long after the group":    {holdWeb, release(70 * time.Second), true},
-		"leaves while the node holds on": {holdWeb, idle, true},
-		"leaves during a hook":           {holdWeb, runHook, false},
-		"leaves after a restart": {holdWeb, func(h addressHost) {
-			release(0)(h)
-			h.restart()
-			h.Advance(5 * time.Second)
-		}, false},
-		"comes and goes with another group's hook": {runHook, idle, false},
+		"appears on a standby":           {before: idle, after: idle, wantLoss: true},
+		"appears beside another group":   {before: start("web"), after: releaseAndRestart, wantLoss: true},
+		"leaves with the group":          {before: hold, after: release(0)},
+		"leaves soon after the group":    {before: hold, after: release(50 * time.Second)},
+		"leaves long after the group":    {before: hold, after: release(70 * time.Second), wantLoss: true},
+		"leaves while the node holds on": {before: hold, after: idle, wantLoss: true},
+		"leaves during a hook":           {before: start("db"), after: idle},
+		"leaves after a restart":         {before: hold, after: releaseAndRestart},
+		"is leased late":                 {before: hold, after: release(0), isLeased: true, wantLoss: true},
+		"is leased by the hook":          {before: start("db"), after: release(0), isLeased: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			h := newAddressHost(t, func(db *fsm.Group) {
 				db.Hooks = fsm.Hooks{Active: []string{"/start"}, Timeout: time.Hour}
-			}, "eth0")
+			}, "eth1")
 			tt.before(h)
-			h.HostIPv4["eth0"] = extraIPv4
+			h.HostIPv4["eth1"] = core.LinkIPv4{Addrs: extraIPv4.Addrs, AnyExpires: tt.isLeased}
 			h.Advance(2 * time.Minute)
 			tt.after(h)
-			h.LostAddress = []string{"eth0"}
+			h.LostAddress = []string{"eth1"}
 			h.Advance(lossReportTime)
-			if got := h.Core.Controller.LastReport(h.Self.ID, "web").NoAddress; got != tt.wantLoss {
+			if got := h.Core.Controller.LastReport(h.Self.ID, "db").NoAddress; got != tt.wantLoss {
 				t.Errorf("after the address has disappeared, the node reports NoAddress = %t, want %t", got, tt.wantLoss)
 			}
 		})

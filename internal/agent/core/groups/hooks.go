@@ -29,6 +29,9 @@ type hookDriver struct {
 	rerun service.Trigger
 	// Why this host stopped serving the group; empty if it has resumed since.
 	closeReason string
+
+	// When a hook of the group last finished, and when a before_active or active hook did; zero if none has.
+	endedAt, startEndedAt election.Instant
 }
 
 // AdvanceServices passes the state of each group that has advanced to its service, and runs the
@@ -146,9 +149,9 @@ func (gs *Groups) onHookFinished(ev core.HookFinished) {
 		gs.AnyGroupAdvanced = true
 	}
 	if g := gs.table.byName[ev.Group]; g != nil {
-		gs.addresses.hookEndedAt = gs.shared.Now
+		g.hooks.endedAt = gs.shared.Now
 		if g.hooks.isStarting() {
-			gs.addresses.startHookEndedAt = gs.shared.Now
+			g.hooks.startEndedAt = gs.shared.Now
 		}
 		before := g.service.Failure()
 		g.service.OnFinished(ev) // ignores a result that the shared leftover service has handled
