@@ -123,7 +123,7 @@ func TestLostAddressCausesNoCycle(t *testing.T) {
 		state.Drained = map[fsm.InstanceID]bool{}
 		for _, node := range nodes {
 			g.Priority[node.Name] = uint8(100 + 15*r.IntN(3))
-			state.Drained[node.ID] = sometimes() && sometimes()
+			state.Drained[node.ID] = r.IntN(16) == 0
 			report := kinds[r.IntN(len(kinds))]
 			report.Adjust = -20 * r.IntN(2)
 			report.NoAddress = r.IntN(3) == 0

@@ -31,8 +31,7 @@ type addressObservation struct {
 	isInUse func(link string) bool
 	// These report whether an address may have been added to the interface since the previous observation,
 	// or removed from it, because of a group.
-	mayHaveComeWithGroup func(link string, isLeased bool) bool
-	mayHaveLeftWithGroup func(link string) bool
+	mayHaveComeWithGroup, mayHaveLeftWithGroup func(link string) bool
 }
 
 // restoreAddressHistory returns the history that a previous run has recorded.
@@ -81,7 +80,8 @@ func (h addressHistory) next(o addressObservation) addressHistory {
 			continue
 		}
 		appeared := slicesx.Difference(current.Addrs, h.fromHooks[link])
-		if len(appeared) == 0 || o.mayHaveComeWithGroup(link, current.AnyExpires) {
+		// DHCP can answer after the node has taken a group, for example after a power cut.
+		if !current.AnyExpires && (len(appeared) == 0 || o.mayHaveComeWithGroup(link)) {
 			mapsx.Set(&next.fromHooks, link, current.Addrs)
 		} else {
 			next.own[link] = current.Addrs

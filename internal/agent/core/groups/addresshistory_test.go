@@ -67,7 +67,7 @@ func TestAddressHistory(t *testing.T) {
 					links:                observeEth0(s.addrs),
 					vips:                 parseAddrs(s.vip),
 					isInUse:              func(string) bool { return !s.unused },
-					mayHaveComeWithGroup: func(string, bool) bool { return s.hook },
+					mayHaveComeWithGroup: func(string) bool { return s.hook },
 					mayHaveLeftWithGroup: func(string) bool { return !s.steady },
 				}
 				switch s.action {

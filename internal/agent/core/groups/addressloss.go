@@ -98,12 +98,12 @@ func (gs *Groups) observeAddresses(links map[string]core.LinkIPv4) {
 
 // mayHaveComeWithGroup reports whether an address that has just appeared on an interface may belong to one of its
 // groups. That is so if this node has run such a group's start hook, or has held the group, since the previous
-// reconciliation. A leased address needs the hook, because DHCP can answer after a takeover, as after a power cut.
-func (gs *Groups) mayHaveComeWithGroup(link string, isLeased bool) bool {
+// reconciliation.
+func (gs *Groups) mayHaveComeWithGroup(link string) bool {
 	since := gs.addresses.observedAt
 	return since != 0 && slices.ContainsFunc(gs.groupsOn(link), func(g *group) bool {
 		wasHeld := g.lifecycle.isOpen() || g.lifecycle.closedAt >= since
-		return g.hooks.isStarting() || g.hooks.startEndedAt >= since || wasHeld && !isLeased
+		return g.hooks.isStarting() || g.hooks.startEndedAt >= since || wasHeld
 	})
 }
 
@@ -114,13 +114,18 @@ const removalTime = time.Minute
 // by a hook of one of its groups, or because this node has given up such a group.
 func (gs *Groups) mayHaveLeftWithGroup(link string) bool {
 	since := gs.addresses.observedAt
-	return slices.ContainsFunc(gs.groupsOn(link), func(g *group) bool {
-		if !g.hooks.isQuiet() || g.hooks.endedAt >= since {
+	isRecent := func(t election.Instant) bool { return t != 0 && since.Sub(t) < removalTime }
+	groups := gs.groupsOn(link)
+	holdsAny := slices.ContainsFunc(groups, func(g *group) bool { return g.lifecycle.isOpen() })
+	return slices.ContainsFunc(groups, func(g *group) bool {
+		switch {
+		case !g.hooks.isQuiet(), g.hooks.endedAt >= since:
 			return true
+		case holdsAny:
+			return !g.lifecycle.isOpen() && isRecent(g.lifecycle.closedAt)
 		}
 		// The group may have left with the daemon's previous run, and its stop hook may have been slow.
-		leftAt := max(gs.shared.StartedAt, g.lifecycle.closedAt, g.hooks.endedAt)
-		return !g.lifecycle.isOpen() && since.Sub(leftAt) < removalTime
+		return isRecent(max(gs.shared.StartedAt, g.lifecycle.closedAt, g.hooks.endedAt))
 	})
 }
 

@@ -142,7 +142,7 @@ func TestAddressOfHookIsNoLoss(t *testing.T) {
 		"leaves during a hook":           {before: start("db"), after: idle},
 		"leaves after a restart":         {before: hold, after: releaseAndRestart},
 		"is leased late":                 {before: hold, after: release(0), isLeased: true, wantLoss: true},
-		"is leased by the hook":          {before: start("db"), after: release(0), isLeased: true},
+		"is leased during the hook":      {before: start("db"), after: release(0), isLeased: true, wantLoss: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			h := newAddressHost(t, func(db *fsm.Group) {
@@ -266,6 +266,20 @@ func TestAddressLeavesWithOneOfTwoGroups(t *testing.T) {
 	c.LostAddress = []string{"eth0"}
 	c.Advance(lossReportTime)
 	c.wantLosses("after the address has followed db")
+}
+
+// A group that the node has never held does not explain why an owner's address disappears.
+func TestAddressLeavesBesideStandbyGroup(t *testing.T) {
+	c := newAddressHost(t, func(db *fsm.Group) { db.Interface = "eth0" }, "eth0")
+	c.assign("web", c.Self, fsm.ReasonDrain)
+	c.Advance(5 * time.Second)
+	c.HostIPv4["eth0"] = extraIPv4
+	c.Advance(5 * time.Second)
+	c.LostAddress = []string{"eth0"}
+	c.Advance(lossReportTime)
+	if !c.Core.Controller.LastReport(c.Self.ID, "web").NoAddress {
+		t.Error("after the loss, the owner of web reports NoAddress = false, want true")
+	}
 }
 
 func TestMoveToOwnerForgetsAddressLoss(t *testing.T) {
