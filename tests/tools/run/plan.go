@@ -205,7 +205,7 @@ func seedsPhase(n, first uint64) phase {
 	search := func(pkg string, flags ...string) step {
 		return step{name: path.Base(pkg), long: true, args: []string{"-timeout", "0"}, packages: []string{pkg}, flags: flags}
 	}
-	sim := search(simPackage, "-seeds", fmt.Sprint(n), "-first", from, "-allow-misses")
+	sim := search(simPackage, "-seeds", fmt.Sprint(n), "-first", from, "-allow-misses", "-conditions", "2")
 	bubble := search(bubblePackage, "-bubble.seeds", few, "-bubble.first", from, "-allow-misses")
 	crowd := search("./tests/sim/crowd", "-seeds", few, "-first", from)
 	crowd.args = append(crowd.args, "-run", "Chaos|Overload")

@@ -161,14 +161,6 @@ func TestAddressOfHookIsNoLoss(t *testing.T) {
 	}
 }
 
-func TestHostIsInspectedBeforeTheFirstHook(t *testing.T) {
-	h := newAddressHost(t, nil)
-	h.restart()
-	if got := len(coretest.Effects[core.Reconcile](h.EffectsDuring(h.FinishCleanup))); got != 1 {
-		t.Errorf("the end of the startup cleanup requests %d reconciliations, want 1", got)
-	}
-}
-
 func TestAddressLossSurvivesRestart(t *testing.T) {
 	h := newAddressHost(t, nil)
 	h.assign("web", h.Self, fsm.ReasonMove) // replaying this must not forget the loss

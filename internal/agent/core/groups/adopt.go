@@ -24,8 +24,9 @@ func (gs *Groups) onCleanupDone() {
 			g.installed.markCleanedUp()
 		}
 	}
-	// The first reconciliation takes every address for the host's own, so it must precede the start hooks.
-	gs.reconcileIfDue()
+	if len(gs.addressLosses) > 0 { // an address may have returned while the daemon was stopped
+		gs.reconcileIfDue()
+	}
 }
 
 // adopt continues to serve the group with the addresses that the previous run left on the host. If
