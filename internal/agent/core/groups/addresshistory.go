@@ -80,7 +80,7 @@ func (h addressHistory) next(o addressObservation) addressHistory {
 			continue
 		}
 		appeared := slicesx.Difference(current.Addrs, h.fromHooks[link])
-		// DHCP can answer after the node has taken a group, for example after a power cut.
+		// A leased address is always the host's own, because DHCP can answer after a takeover or during a hook.
 		if !current.AnyExpires && (len(appeared) == 0 || o.mayHaveComeWithGroup(link)) {
 			mapsx.Set(&next.fromHooks, link, current.Addrs)
 		} else {

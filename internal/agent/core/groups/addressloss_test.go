@@ -260,7 +260,7 @@ func TestAddressLeavesWithOneOfTwoGroups(t *testing.T) {
 	c.wantLosses("after the address has followed db")
 }
 
-// A group that the node has never held does not explain why an owner's address disappears.
+// A group that the node has never held, and that runs no hook, does not explain why an owner's address disappears.
 func TestAddressLeavesBesideStandbyGroup(t *testing.T) {
 	c := newAddressHost(t, func(db *fsm.Group) { db.Interface = "eth0" }, "eth0")
 	c.assign("web", c.Self, fsm.ReasonDrain)
