@@ -184,7 +184,7 @@ var laterFields = map[string]bool{
 	"Links": true, "KeepsConnections": true, "Lapsed": true, "Cause": true, "Hooks": true, "StartUnknown": true,
 	"Service": true, "Checks": true, "Stopped": true, "Started": true, "StopOutcome": true, "NodeHooks": true,
 	"HealthChanges": true, "StartFailed": true, "HeavyLoss": true, "Outage": true, "ServedUntil": true,
-	"Released": true, "FullWeights": true, "Stop": true,
+	"Released": true, "FullWeights": true, "Stop": true, "NoAddress": true, "NoAdverts": true,
 }
 
 // populate recursively sets all fields of v. Numbers get distinct values where their type allows.

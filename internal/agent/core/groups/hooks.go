@@ -149,10 +149,7 @@ func (gs *Groups) onHookFinished(ev core.HookFinished) {
 		gs.AnyGroupAdvanced = true
 	}
 	if g := gs.table.byName[ev.Group]; g != nil {
-		g.hooks.endedAt = gs.shared.Now
-		if g.hooks.isStarting() {
-			g.hooks.startEndedAt = gs.shared.Now
-		}
+		g.hooks.recordEnd()
 		before := g.service.Failure()
 		g.service.OnFinished(ev) // ignores a result that the shared leftover service has handled
 		if failure := g.service.Failure(); failure != before && failure.Hook.IsStop() {
@@ -227,6 +224,14 @@ func (gs *Groups) AllHooksFinished() bool {
 
 // isQuiet reports whether no hook or notification of the group is running, queued or postponed.
 func (h *hookDriver) isQuiet() bool { return h.service.IsQuiet() && !h.unowned.isRunning() }
+
+// recordEnd notes that a hook has finished. It must be called before the service learns the result.
+func (h *hookDriver) recordEnd() {
+	h.endedAt = h.shared.Now
+	if h.isStarting() {
+		h.startEndedAt = h.shared.Now
+	}
+}
 
 // isStarting reports whether a before_active or active hook is running or queued, be it a notification.
 func (h *hookDriver) isStarting() bool {
