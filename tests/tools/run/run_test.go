@@ -202,6 +202,7 @@ import ("flag"; "testing")
 func init() {
 	for _, name := range []string{"seeds", "first", "bubble.seeds", "bubble.first"} { flag.Int(name, 0, "") }
 	flag.Bool("allow-misses", false, "")
+	flag.Int("conditions", 0, "")
 }
 func TestChaos(t *testing.T) { t.Attr("` + misses.Attr + `", "seed 7: late"); t.Error("two owners") }
 `
