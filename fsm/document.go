@@ -311,6 +311,15 @@ func (s section) checkGroupRefs(
 // same set. An unconstrained group maps to its own index.
 func (d Document) AffinityRoots() []int { return d.findRoots(true) }
 
+// AffinitySets returns the sets of AffinityRoots, in the order of their first groups.
+func (d Document) AffinitySets() [][]*Group {
+	sets := make([][]*Group, len(d.Groups))
+	for i, root := range d.AffinityRoots() {
+		sets[root] = append(sets[root], &d.Groups[i])
+	}
+	return slices.DeleteFunc(sets, func(set []*Group) bool { return set == nil })
+}
+
 // linkLocalRoots partitions the groups into sets and returns the index of the first group in each
 // group's set. Unlike AffinityRoots, it joins only groups that have the same link-local address on
 // different links.

@@ -20,11 +20,11 @@ func (r Report) LacksAddress() bool { return r.NoAddress || r.NoAdverts }
 
 // compareAddresses sets NoAddress and NoAdverts in the views of the nodes. The rest of v must be complete.
 func (in *Inputs) compareAddresses(v fsm.PlacementView) {
-	if !in.anyReport(Report.LacksAddress) {
+	if !in.anyNodeLacksAddress() {
 		return
 	}
 	views := maps.Clone(v.Nodes) // v stays as it is until all comparisons are made
-	for _, set := range in.affinitySets() {
+	for _, set := range in.State.Document.AffinitySets() {
 		var sound []fsm.InstanceID
 		lacking := map[fsm.InstanceID][]*fsm.Group{}
 		for id := range in.Nodes {
@@ -128,11 +128,11 @@ func (in *Inputs) anyNodeCanAdvertise(v fsm.PlacementView, g *fsm.Group) bool {
 	return false
 }
 
-// anyReport reports whether match is true for any report of any node.
-func (in *Inputs) anyReport(match func(Report) bool) bool {
+// anyNodeLacksAddress reports whether some node lacks an address for some group.
+func (in *Inputs) anyNodeLacksAddress() bool {
 	for _, n := range in.Nodes {
 		for _, r := range n.Reports {
-			if match(r) {
+			if r.LacksAddress() {
 				return true
 			}
 		}

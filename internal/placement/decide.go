@@ -111,9 +111,9 @@ func (d *Decision) withhold(objectionTo func(fsm.Assign) Objection) {
 // objectionTo returns why it is too early for the move a, or zero. isUnserved means that the group cannot
 // wait for the nodes to agree on the configuration.
 func (in *Inputs) objectionTo(a fsm.Assign, isUnserved bool) Objection {
-	isFirst := in.Owner(a.Group).IsZero()
+	hasNoOwner := in.Owner(a.Group).IsZero()
 	switch {
-	case in.ConfigPending && !isUnserved && (isFirst || isOptional(a.Reason)),
+	case in.ConfigPending && !isUnserved && (hasNoOwner || isOptional(a.Reason)),
 		in.PeerAhead && a.Reason.OwnerKeepsServing():
 		return ConfigPending // the move is not urgent, and a second one might soon follow
 	case in.AwaitsChecks[a.Group] && (in.IsNew(a.Group) || a.Reason.OwnerKeepsServing()):

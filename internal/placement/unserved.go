@@ -13,7 +13,7 @@ import (
 // that must be together with those. After a start or a change of the configuration, other moves wait until
 // the reports of all nodes can be compared. These groups go to the best node that is known.
 func (in *Inputs) Unserved() (groups map[string]bool) {
-	for _, set := range in.affinitySets() {
+	for _, set := range in.State.Document.AffinitySets() {
 		if slices.ContainsFunc(set, in.isUnserved) {
 			for _, g := range set {
 				mapsx.Set(&groups, g.Name, true)
@@ -41,14 +41,4 @@ func (in *Inputs) isUnserved(g *fsm.Group) bool {
 	}
 	// A weighted health check that keeps failing shows only in the trend.
 	return eligibility.Of(r.Unfit).Disqualifies() || r.Checks.Trend == election.TrendFailing
-}
-
-// affinitySets divides the groups into the sets that must be together.
-func (in *Inputs) affinitySets() [][]*fsm.Group {
-	doc := &in.State.Document
-	sets := make([][]*fsm.Group, len(doc.Groups))
-	for i, root := range doc.AffinityRoots() {
-		sets[root] = append(sets[root], &doc.Groups[i])
-	}
-	return slices.DeleteFunc(sets, func(set []*fsm.Group) bool { return set == nil })
 }

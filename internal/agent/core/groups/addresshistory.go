@@ -46,7 +46,6 @@ func restoreAddressHistory(r core.AddressRecord) addressHistory {
 // next returns the history after an observation.
 func (h addressHistory) next(o addressObservation) addressHistory {
 	next := addressHistory{own: make(map[string][]netip.Addr, len(h.own))}
-	isNoVIP := func(a netip.Addr) bool { return !slices.Contains(o.vips, a) }
 	own := maps.Clone(h.own)
 	for link, had := range h.fromHooks {
 		if len(o.links[link].Addrs) == 0 && !o.mayHaveLeftWithGroup(link) {
@@ -54,25 +53,7 @@ func (h addressHistory) next(o addressObservation) addressHistory {
 		}
 	}
 	for link, had := range own {
-		current, exists := o.links[link]
-		isUnchanged := len(had) > 0 && slices.Equal(had, current.Addrs)
-		switch {
-		case isUnchanged:
-			next.own[link] = had
-		case len(had) > 0 && !slices.ContainsFunc(had, isNoVIP):
-			// An address that keepalived held looks like the host's own until it is configured as a VIP.
-		case len(current.Addrs) > 0:
-			next.own[link] = current.Addrs
-		case exists && len(had) > 0:
-			next.own[link] = had
-			if !current.MasterHasAddr {
-				next.lost = append(next.lost, link)
-			}
-		case o.isInUse(link):
-			// A network manager deletes and creates a VLAN interface. The address that it then adds is
-			// the host's own, even if this node is already holding the VIPs again.
-			next.own[link] = nil
-		}
+		next.followOwn(link, had, o)
 	}
 	slices.Sort(next.lost)
 	for link, current := range o.links {
@@ -88,6 +69,29 @@ func (h addressHistory) next(o addressObservation) addressHistory {
 		}
 	}
 	return next
+}
+
+// followOwn records what has become of the own addresses that an interface had before the observation o.
+func (h *addressHistory) followOwn(link string, had []netip.Addr, o addressObservation) {
+	current, exists := o.links[link]
+	isNoVIP := func(a netip.Addr) bool { return !slices.Contains(o.vips, a) }
+	switch {
+	case len(had) > 0 && slices.Equal(had, current.Addrs):
+		h.own[link] = had
+	case len(had) > 0 && !slices.ContainsFunc(had, isNoVIP):
+		// An address that keepalived held looks like the host's own until it is configured as a VIP.
+	case len(current.Addrs) > 0:
+		h.own[link] = current.Addrs
+	case exists && len(had) > 0:
+		h.own[link] = had
+		if !current.MasterHasAddr {
+			h.lost = append(h.lost, link)
+		}
+	case o.isInUse(link):
+		// A network manager deletes and creates a VLAN interface. The address that it then adds is
+		// the host's own, even if this node is already holding the VIPs again.
+		h.own[link] = nil
+	}
 }
 
 // watchedLinks returns the value of core.Reconcile.WatchedLinks.

@@ -148,7 +148,7 @@ func (g *group) forgetAddressLosses() {
 	gs := g.groups
 	wasReported := func(link string) bool {
 		return gs.addressLosses[link].countsForStandby && slices.ContainsFunc(g.backoff.together, func(other *groupEnv) bool {
-			return slices.Contains(gs.table.byName[other.name].eligibility.linksThatNeedAddress(), link)
+			return gs.table.byName[other.name].eligibility.needsAddressOn(link)
 		})
 	}
 	links := slicesx.Filter(slices.Sorted(maps.Keys(gs.addressLosses)), wasReported)

@@ -49,15 +49,11 @@ func (c *Controller) Move(group, node string) (none fsm.Command, _ error) {
 // together with it. A move of the group to the node ends that loss.
 func (c *Controller) HasLostAddress(group, node string) bool {
 	n, _ := c.shared.State.NodeByName(node)
-	doc := &c.shared.State.Document
-	moved := slices.IndexFunc(doc.Groups, func(g fsm.Group) bool { return g.Name == group })
-	roots := doc.AffinityRoots()
-	for i := range doc.Groups {
-		if moved >= 0 && roots[i] == roots[moved] && c.LastReport(n.ID, doc.Groups[i].Name).NoAddress {
-			return true
-		}
-	}
-	return false
+	isMoved := func(g *fsm.Group) bool { return g.Name == group }
+	isLost := func(g *fsm.Group) bool { return c.LastReport(n.ID, g.Name).NoAddress }
+	return slices.ContainsFunc(c.shared.State.Document.AffinitySets(), func(set []*fsm.Group) bool {
+		return slices.ContainsFunc(set, isMoved) && slices.ContainsFunc(set, isLost)
+	})
 }
 
 // refusalOf returns the error for a move that the obstacle o blocks.
