@@ -39,8 +39,7 @@ func (in *Inputs) compareAddresses(v fsm.PlacementView) {
 		for id, groups := range lacking {
 			n := views[id]
 			isOutdone := slices.ContainsFunc(sound, func(other fsm.InstanceID) bool {
-				hasWorseWeights := func(g *fsm.Group) bool { return v.Nodes[other].Adjust[g.Name] < n.Adjust[g.Name] }
-				return !slices.ContainsFunc(set, hasWorseWeights)
+				return !slices.ContainsFunc(set, func(g *fsm.Group) bool { return fsm.Outweighs(in.State, v, g, id, other) })
 			})
 			for _, g := range groups {
 				noAdverts := in.Nodes[id].Reports[g.Name].NoAdverts

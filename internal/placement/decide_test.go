@@ -69,6 +69,12 @@ func withVRRP(g *fsm.Group)    { g.VRRP.ID = 51 }
 func withHold(g *fsm.Group)    { g.VRRP = fsm.VRRP{ID: 51, Outranked: fsm.OutrankedHold} }
 func withRelease(g *fsm.Group) { g.WhenAllFail = fsm.AllFailRelease }
 
+func withOwnerPriority(priority uint8) func(*fsm.Group) {
+	return func(g *fsm.Group) {
+		g.Placement, g.Priority = fsm.PlacementPriority, map[string]uint8{"n2": priority}
+	}
+}
+
 func TestLostAddressCountsOnlyAgainstABetterNode(t *testing.T) {
 	// A weighted health check that keeps failing on all nodes holds no other move back.
 	stuck := placement.Report{Adjust: -20, Checks: election.CheckReport{Trend: election.TrendDoubtful, Subject: 1}}
@@ -82,6 +88,9 @@ func TestLostAddressCountsOnlyAgainstABetterNode(t *testing.T) {
 		"a sound node comes first":          {reports{noAddress, noAddress, healthy}, nil, "n3"},
 		"no node has its address":           {reports{noAddress, noAddress, noAddress}, withRelease, ""},
 		"the others have worse weights":     {reports{lowered, noAddress, lowered}, nil, ""},
+		"the weights match the priorities":  {reports{lowered, noAddress, lowered}, withOwnerPriority(120), ""},
+		"the priorities outweigh them":      {reports{lowered, noAddress, lowered}, withOwnerPriority(121), "n1"},
+		"the others outrank the owner":      {reports{lowered, noAddress, lowered}, withOwnerPriority(50), "n1"},
 		"the others have the same weights":  {reports{stuck, stuckOwner, stuck}, nil, "n1"},
 		"the others are replicas":           {reports{replica, noAddress, replica}, withRelease, ""},
 		"the owner's service is dead":       {reports{failing, failing, noAddress}, nil, "n3"},
