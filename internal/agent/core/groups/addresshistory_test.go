@@ -67,7 +67,8 @@ func TestAddressHistory(t *testing.T) {
 					links:                observeEth0(s.addrs),
 					vips:                 parseAddrs(s.vip),
 					isInUse:              func(string) bool { return !s.unused },
-					mayHaveComeWithGroup: func(string) bool { return s.hook },
+					ranStartHook:         func(string) bool { return s.hook },
+					heldGroup:            func(string) bool { return false },
 					mayHaveLeftWithGroup: func(string) bool { return !s.steady },
 				}
 				switch s.action {

@@ -88,7 +88,8 @@ func (gs *Groups) observeAddresses(links map[string]core.LinkIPv4) {
 		links:                links,
 		vips:                 gs.reconciliation.vips,
 		isInUse:              gs.isLinkInUse,
-		mayHaveComeWithGroup: gs.mayHaveComeWithGroup,
+		ranStartHook:         gs.ranStartHookOn,
+		heldGroup:            gs.heldGroupOn,
 		mayHaveLeftWithGroup: gs.mayHaveLeftWithGroup,
 	})
 	w.observedAt = gs.reconciliation.startedAt
@@ -96,14 +97,20 @@ func (gs *Groups) observeAddresses(links map[string]core.LinkIPv4) {
 	gs.trackAddressLosses(w.history.lost)
 }
 
-// mayHaveComeWithGroup reports whether an address that has just appeared on an interface may belong to one of its
-// groups. That is so if this node has run such a group's start hook, or has held the group, since the previous
+// ranStartHookOn reports whether this node has run the start hook of a group on the interface since the previous
 // reconciliation.
-func (gs *Groups) mayHaveComeWithGroup(link string) bool {
+func (gs *Groups) ranStartHookOn(link string) bool {
 	since := gs.addresses.observedAt
 	return since != 0 && slices.ContainsFunc(gs.groupsOn(link), func(g *group) bool {
-		wasHeld := g.lifecycle.isOpen() || g.lifecycle.closedAt >= since
-		return g.hooks.isStarting() || g.hooks.startEndedAt >= since || wasHeld
+		return g.hooks.isStarting() || g.hooks.startEndedAt >= since
+	})
+}
+
+// heldGroupOn reports whether this node has held a group on the interface since the previous reconciliation.
+func (gs *Groups) heldGroupOn(link string) bool {
+	since := gs.addresses.observedAt
+	return since != 0 && slices.ContainsFunc(gs.groupsOn(link), func(g *group) bool {
+		return g.lifecycle.isOpen() || g.lifecycle.closedAt >= since
 	})
 }
 
@@ -119,6 +126,8 @@ func (gs *Groups) mayHaveLeftWithGroup(link string) bool {
 	holdsAny := slices.ContainsFunc(groups, func(g *group) bool { return g.lifecycle.isOpen() })
 	return slices.ContainsFunc(groups, func(g *group) bool {
 		switch {
+		case holdsAny && !g.hasRunHere():
+			return false
 		case !g.hooks.isQuiet(), g.hooks.endedAt >= since:
 			return true
 		case holdsAny:
@@ -127,6 +136,11 @@ func (gs *Groups) mayHaveLeftWithGroup(link string) bool {
 		// The group may have left with the daemon's previous run, and its stop hook may have been slow.
 		return isRecent(max(gs.shared.StartedAt, g.lifecycle.closedAt, g.hooks.endedAt))
 	})
+}
+
+// hasRunHere reports whether this daemon has held the group, or has run its start hook.
+func (g *group) hasRunHere() bool {
+	return g.lifecycle.isOpen() || g.lifecycle.closedAt != 0 || g.hooks.isStarting() || g.hooks.startEndedAt != 0
 }
 
 // groupsOn returns the groups that have a VIP on the interface.

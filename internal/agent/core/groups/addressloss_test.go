@@ -110,10 +110,13 @@ func TestAddressOfHookIsNoLoss(t *testing.T) {
 			}
 		}
 	}
-	hold := func(h addressHost) {
-		start("db")(h)
+	finish := func(h addressHost) {
 		h.finishHooks()
 		h.Advance(3 * time.Second)
+	}
+	hold := func(h addressHost) {
+		start("db")(h)
+		finish(h)
 	}
 	release := func(after time.Duration) action {
 		return func(h addressHost) {
@@ -142,7 +145,8 @@ func TestAddressOfHookIsNoLoss(t *testing.T) {
 		"leaves during a hook":           {before: start("db"), after: idle},
 		"leaves after a restart":         {before: hold, after: releaseAndRestart},
 		"is leased late":                 {before: hold, after: release(0), isLeased: true, wantLoss: true},
-		"is leased during the hook":      {before: start("db"), after: release(0), isLeased: true, wantLoss: true},
+		"is leased by the hook":          {before: start("db"), after: release(0), isLeased: true},
+		"is leased during the hook":      {before: start("db"), after: finish, isLeased: true, wantLoss: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			h := newAddressHost(t, func(db *fsm.Group) {
@@ -260,13 +264,19 @@ func TestAddressLeavesWithOneOfTwoGroups(t *testing.T) {
 	c.wantLosses("after the address has followed db")
 }
 
-// A group that the node has never held, and that runs no hook, does not explain why an owner's address disappears.
+// A group that the node has never held does not explain why an owner's address disappears, even while its hook runs.
 func TestAddressLeavesBesideStandbyGroup(t *testing.T) {
-	c := newAddressHost(t, func(db *fsm.Group) { db.Interface = "eth0" }, "eth0")
+	c := newAddressHost(t, func(db *fsm.Group) {
+		db.Interface = "eth0"
+		db.Hooks = fsm.Hooks{Backup: []string{"/stop"}, Timeout: time.Hour}
+	}, "eth0")
 	c.assign("web", c.Self, fsm.ReasonDrain)
 	c.Advance(5 * time.Second)
 	c.HostIPv4["eth0"] = extraIPv4
 	c.Advance(5 * time.Second)
+	if len(coretest.Effects[core.RunHook](c.Emitted)) == 0 {
+		t.Fatal("the backup hook of db has not begun")
+	}
 	c.LostAddress = []string{"eth0"}
 	c.Advance(lossReportTime)
 	if !c.Core.Controller.LastReport(c.Self.ID, "web").NoAddress {
