@@ -255,3 +255,11 @@ func TestWorstFailoverIncludesDisks(t *testing.T) {
 		t.Errorf("worstFailover() = %v on fast disks and %v at 50 ms a sync, want a difference of %v", fast, slow, want)
 	}
 }
+
+func TestExplanationHasEachDetailOnce(t *testing.T) {
+	const lost, check = "interface eth1 has lost its own IPv4 address", "check web: exit status 1"
+	got := addDetails([]string{"lacks an address for this group: " + lost}, []string{check, lost})
+	if want := []string{"lacks an address for this group: " + lost, check}; !slices.Equal(got, want) {
+		t.Errorf("addDetails() = %q, want %q", got, want)
+	}
+}
