@@ -29,11 +29,9 @@ type addressObservation struct {
 	vips  []netip.Addr             // all configured VIPs
 	// isInUse reports whether any group uses the interface.
 	isInUse func(link string) bool
-	// These report whether this node has run the start hook of a group on the interface since the previous
-	// observation, and whether it has held such a group.
-	ranStartHook, heldGroup func(link string) bool
-	// mayHaveLeftWithGroup reports whether a group may have removed an address from the interface in that time.
-	mayHaveLeftWithGroup func(link string) bool
+	// These report whether an address may have been added to the interface since the previous observation,
+	// or removed from it, because of a group.
+	mayHaveComeWithGroup, mayHaveLeftWithGroup func(link string) bool
 }
 
 // restoreAddressHistory returns the history that a previous run has recorded.
@@ -63,8 +61,8 @@ func (h addressHistory) next(o addressObservation) addressHistory {
 			continue
 		}
 		appeared := slicesx.Difference(current.Addrs, h.fromHooks[link])
-		// DHCP often answers after a takeover, so holding a group does not explain a leased address.
-		if len(appeared) == 0 || o.ranStartHook(link) || o.heldGroup(link) && !current.AnyExpires {
+		// A leased address is always the host's own, because DHCP can answer after a takeover or during a hook.
+		if !current.AnyExpires && (len(appeared) == 0 || o.mayHaveComeWithGroup(link)) {
 			mapsx.Set(&next.fromHooks, link, current.Addrs)
 		} else {
 			next.own[link] = current.Addrs

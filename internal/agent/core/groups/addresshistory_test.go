@@ -67,8 +67,7 @@ func TestAddressHistory(t *testing.T) {
 					links:                observeEth0(s.addrs),
 					vips:                 parseAddrs(s.vip),
 					isInUse:              func(string) bool { return !s.unused },
-					ranStartHook:         func(string) bool { return s.hook },
-					heldGroup:            func(string) bool { return false },
+					mayHaveComeWithGroup: func(string) bool { return s.hook },
 					mayHaveLeftWithGroup: func(string) bool { return !s.steady },
 				}
 				switch s.action {

@@ -88,8 +88,7 @@ func (gs *Groups) observeAddresses(links map[string]core.LinkIPv4) {
 		links:                links,
 		vips:                 gs.reconciliation.vips,
 		isInUse:              gs.isLinkInUse,
-		ranStartHook:         gs.ranStartHookOn,
-		heldGroup:            gs.heldGroupOn,
+		mayHaveComeWithGroup: gs.mayHaveComeWithGroup,
 		mayHaveLeftWithGroup: gs.mayHaveLeftWithGroup,
 	})
 	w.observedAt = gs.reconciliation.startedAt
@@ -97,20 +96,14 @@ func (gs *Groups) observeAddresses(links map[string]core.LinkIPv4) {
 	gs.trackAddressLosses(w.history.lost)
 }
 
-// ranStartHookOn reports whether this node has run the start hook of a group on the interface since the previous
+// mayHaveComeWithGroup reports whether an address that has just appeared on an interface may belong to one of its
+// groups. That is so if this node has run such a group's start hook, or has held the group, since the previous
 // reconciliation.
-func (gs *Groups) ranStartHookOn(link string) bool {
+func (gs *Groups) mayHaveComeWithGroup(link string) bool {
 	since := gs.addresses.observedAt
 	return since != 0 && slices.ContainsFunc(gs.groupsOn(link), func(g *group) bool {
-		return g.hooks.isStarting() || g.hooks.startEndedAt >= since
-	})
-}
-
-// heldGroupOn reports whether this node has held a group on the interface since the previous reconciliation.
-func (gs *Groups) heldGroupOn(link string) bool {
-	since := gs.addresses.observedAt
-	return since != 0 && slices.ContainsFunc(gs.groupsOn(link), func(g *group) bool {
-		return g.lifecycle.isOpen() || g.lifecycle.closedAt >= since
+		wasHeld := g.lifecycle.isOpen() || g.lifecycle.closedAt >= since
+		return g.hooks.isStarting() || g.hooks.startEndedAt >= since || wasHeld
 	})
 }
 
@@ -138,9 +131,9 @@ func (gs *Groups) mayHaveLeftWithGroup(link string) bool {
 	})
 }
 
-// hasRunHere reports whether this daemon has held the group, or has run its start hook.
+// hasRunHere reports whether this daemon has held the group, or has inherited its service from the previous run.
 func (g *group) hasRunHere() bool {
-	return g.lifecycle.isOpen() || g.lifecycle.closedAt != 0 || g.hooks.isStarting() || g.hooks.startEndedAt != 0
+	return g.lifecycle.isOpen() || g.lifecycle.closedAt != 0 || g.hooks.hasInheritedService
 }
 
 // groupsOn returns the groups that have a VIP on the interface.

@@ -110,13 +110,10 @@ func TestAddressOfHookIsNoLoss(t *testing.T) {
 			}
 		}
 	}
-	finish := func(h addressHost) {
-		h.finishHooks()
-		h.Advance(3 * time.Second)
-	}
 	hold := func(h addressHost) {
 		start("db")(h)
-		finish(h)
+		h.finishHooks()
+		h.Advance(3 * time.Second)
 	}
 	release := func(after time.Duration) action {
 		return func(h addressHost) {
@@ -145,8 +142,7 @@ func TestAddressOfHookIsNoLoss(t *testing.T) {
 		"leaves during a hook":           {before: start("db"), after: idle},
 		"leaves after a restart":         {before: hold, after: releaseAndRestart},
 		"is leased late":                 {before: hold, after: release(0), isLeased: true, wantLoss: true},
-		"is leased by the hook":          {before: start("db"), after: release(0), isLeased: true},
-		"is leased during the hook":      {before: start("db"), after: finish, isLeased: true, wantLoss: true},
+		"is leased during the hook":      {before: start("db"), after: release(0), isLeased: true, wantLoss: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			h := newAddressHost(t, func(db *fsm.Group) {
@@ -282,6 +278,31 @@ func TestAddressLeavesBesideStandbyGroup(t *testing.T) {
 	if !c.Core.Controller.LastReport(c.Self.ID, "web").NoAddress {
 		t.Error("after the loss, the owner of web reports NoAddress = false, want true")
 	}
+}
+
+// After a crash, the stop hook of a group that the previous run held may remove an address while the node holds another.
+func TestAddressLeavesWithInheritedService(t *testing.T) {
+	c := newAddressHost(t, func(db *fsm.Group) {
+		db.Interface = "eth0"
+		db.Hooks = fsm.Hooks{Active: []string{"/start"}, Backup: []string{"/stop"}, Timeout: time.Hour}
+	}, "eth0")
+	c.finishHooks()
+	c.assign("db", c.Self, fsm.ReasonDrain)
+	c.Advance(5 * time.Second)
+	c.HostIPv4["eth0"] = extraIPv4
+	c.Advance(5 * time.Second)
+	c.loadRecord()
+	c.Emitted = nil
+	c.assign("db", c.Other, fsm.ReasonLost)
+	c.assign("web", c.Self, fsm.ReasonPreempt)
+	c.restart()
+	c.Advance(10 * time.Second)
+	if got := c.Group("web").State; got != nodestatus.GroupActive {
+		t.Fatalf("after the restart, the group web is %s, want active", got)
+	}
+	c.LostAddress = []string{"eth0"}
+	c.Advance(lossReportTime)
+	c.wantLosses("after the stop hook of db has removed the address")
 }
 
 func TestMoveToOwnerForgetsAddressLoss(t *testing.T) {

@@ -32,6 +32,7 @@ type hookDriver struct {
 
 	// When a hook of the group last finished, and when a before_active or active hook did; zero if none has.
 	endedAt, startEndedAt election.Instant
+	hasInheritedService   bool // the daemon's previous run may have left the service running
 }
 
 // AdvanceServices passes the state of each group that has advanced to its service, and runs the
@@ -224,6 +225,9 @@ func (gs *Groups) AllHooksFinished() bool {
 
 // isQuiet reports whether no hook or notification of the group is running, queued or postponed.
 func (h *hookDriver) isQuiet() bool { return h.service.IsQuiet() && !h.unowned.isRunning() }
+
+// recordInherited notes what the daemon's previous run has left of the service.
+func (h *hookDriver) recordInherited(r service.Residue) { h.hasInheritedService = r.NeedsStop() }
 
 // recordEnd notes that a hook has finished. It must be called before the service learns the result.
 func (h *hookDriver) recordEnd() {
