@@ -118,22 +118,19 @@ func (gs *Groups) mayHaveLeftWithGroup(link string) bool {
 	groups := gs.groupsOn(link)
 	holdsAny := slices.ContainsFunc(groups, func(g *group) bool { return g.lifecycle.isOpen() })
 	return slices.ContainsFunc(groups, func(g *group) bool {
+		ranHook := !g.hooks.isQuiet() || g.hooks.endedAt >= since
 		switch {
-		case holdsAny && !g.hasRunHere():
-			return false
-		case !g.hooks.isQuiet(), g.hooks.endedAt >= since:
+		case g.lifecycle.isOpen():
+			return ranHook
+		case holdsAny: // the hooks of a group that has left long ago, or has never been here, have nothing to remove
+			isStopping := ranHook && g.service.Residue().NeedsStop() || g.hooks.endedWithServiceAt >= since
+			return isStopping || isRecent(g.lifecycle.closedAt)
+		case ranHook:
 			return true
-		case holdsAny:
-			return !g.lifecycle.isOpen() && isRecent(g.lifecycle.closedAt)
 		}
 		// The group may have left with the daemon's previous run, and its stop hook may have been slow.
 		return isRecent(max(gs.shared.StartedAt, g.lifecycle.closedAt, g.hooks.endedAt))
 	})
-}
-
-// hasRunHere reports whether this daemon has held the group, or has inherited its service from the previous run.
-func (g *group) hasRunHere() bool {
-	return g.lifecycle.isOpen() || g.lifecycle.closedAt != 0 || g.hooks.hasInheritedService
 }
 
 // groupsOn returns the groups that have a VIP on the interface.

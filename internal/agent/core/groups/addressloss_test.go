@@ -305,6 +305,30 @@ func TestAddressLeavesWithInheritedService(t *testing.T) {
 	c.wantLosses("after the stop hook of db has removed the address")
 }
 
+// Once a group has left and its service has stopped, its later hooks explain nothing on the owner of another group.
+func TestAddressLeavesBesideFormerGroup(t *testing.T) {
+	c := newAddressHost(t, func(db *fsm.Group) {
+		db.Interface = "eth0"
+		db.Hooks = fsm.Hooks{Active: []string{"/start"}, Backup: []string{"/stop"}, Timeout: time.Hour}
+	}, "eth0")
+	c.assign("web", c.Self, fsm.ReasonDrain)
+	for _, owner := range []fsm.Node{c.Self, c.Other} {
+		c.finishHooks()
+		c.assign("db", owner, fsm.ReasonDrain)
+		c.Advance(5 * time.Second)
+	}
+	c.finishHooks()
+	c.HostIPv4["eth0"] = extraIPv4
+	c.Advance(2 * time.Minute)
+	must.Get(c.Core.RerunHooks("db"))(t)
+	c.Advance(time.Second)
+	c.LostAddress = []string{"eth0"}
+	c.Advance(lossReportTime)
+	if !c.Core.Controller.LastReport(c.Self.ID, "web").NoAddress {
+		t.Error("after the loss, the owner of web reports NoAddress = false, want true")
+	}
+}
+
 func TestMoveToOwnerForgetsAddressLoss(t *testing.T) {
 	c := coretest.NewPair(t, 0)
 	c.LostAddress = []string{"eth0"}

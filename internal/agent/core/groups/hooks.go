@@ -30,9 +30,9 @@ type hookDriver struct {
 	// Why this host stopped serving the group; empty if it has resumed since.
 	closeReason string
 
-	// When a hook of the group last finished, and when a before_active or active hook did; zero if none has.
-	endedAt, startEndedAt election.Instant
-	hasInheritedService   bool // the daemon's previous run may have left the service running
+	// When a hook of the group last finished, when a before_active or active hook did, and when any did while the
+	// service may have been running; zero if none has.
+	endedAt, startEndedAt, endedWithServiceAt election.Instant
 }
 
 // AdvanceServices passes the state of each group that has advanced to its service, and runs the
@@ -144,13 +144,16 @@ func (h *hookDriver) onServiceAdvanced() {
 
 // onHookFinished handles the result of a hook program.
 func (gs *Groups) onHookFinished(ev core.HookFinished) {
+	g := gs.table.byName[ev.Group]
+	if g != nil {
+		g.hooks.recordEnd()
+	}
 	if m := gs.leftovers.services[ev.Group]; m != nil {
 		m.OnFinished(ev)
 		gs.record.due = true
 		gs.AnyGroupAdvanced = true
 	}
-	if g := gs.table.byName[ev.Group]; g != nil {
-		g.hooks.recordEnd()
+	if g != nil {
 		before := g.service.Failure()
 		g.service.OnFinished(ev) // ignores a result that the shared leftover service has handled
 		if failure := g.service.Failure(); failure != before && failure.Hook.IsStop() {
@@ -226,14 +229,14 @@ func (gs *Groups) AllHooksFinished() bool {
 // isQuiet reports whether no hook or notification of the group is running, queued or postponed.
 func (h *hookDriver) isQuiet() bool { return h.service.IsQuiet() && !h.unowned.isRunning() }
 
-// recordInherited notes what the daemon's previous run has left of the service.
-func (h *hookDriver) recordInherited(r service.Residue) { h.hasInheritedService = r.NeedsStop() }
-
 // recordEnd notes that a hook has finished. It must be called before the service learns the result.
 func (h *hookDriver) recordEnd() {
 	h.endedAt = h.shared.Now
 	if h.isStarting() {
 		h.startEndedAt = h.shared.Now
+	}
+	if h.service.Residue().NeedsStop() {
+		h.endedWithServiceAt = h.shared.Now
 	}
 }
 

@@ -29,7 +29,6 @@ func (gs *Groups) inheritServices() {
 		} else {
 			g.service.Inherit(residues[g.name])
 		}
-		g.hooks.recordInherited(residues[g.name])
 		if g.service.Failure().Hook.IsStop() { // a start hook would clear it before the next report
 			gs.reportStopFailure(g)
 		}
