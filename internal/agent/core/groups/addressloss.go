@@ -122,9 +122,8 @@ func (gs *Groups) mayHaveLeftWithGroup(link string) bool {
 		switch {
 		case g.lifecycle.isOpen():
 			return ranHook
-		case holdsAny: // the hooks of a group that has left long ago, or has never been here, have nothing to remove
-			isStopping := ranHook && g.service.Residue().NeedsStop() || g.hooks.endedWithServiceAt >= since
-			return isStopping || isRecent(g.lifecycle.closedAt)
+		case holdsAny:
+			return ranHook && g.hooks.mayCleanUp() || g.hooks.cleanupEndedAt >= since || isRecent(g.lifecycle.closedAt)
 		case ranHook:
 			return true
 		}

@@ -329,6 +329,37 @@ func TestAddressLeavesBesideFormerGroup(t *testing.T) {
 	}
 }
 
+// A fault hook that only notifies leaves the address to the backup hook, which can run much later.
+func TestAddressLeavesWithBackupAfterFault(t *testing.T) {
+	c := newAddressHost(t, func(db *fsm.Group) {
+		db.Interface = "eth0"
+		db.TrackInterfaces = []fsm.TrackedInterface{{Interface: "eth2"}}
+		db.Hooks = fsm.Hooks{Active: []string{"/start"}, Backup: []string{"/stop"}, Fault: []string{"/page"}, Timeout: time.Hour}
+	}, "eth0")
+	step := func(d time.Duration, want core.Hook) {
+		c.finishHooks()
+		c.Advance(d)
+		if got := c.Group("db").PendingHook; got != string(want) {
+			t.Fatalf("the running hook of db is %q, want %q", got, want)
+		}
+	}
+	c.Step(core.LinkChanged{Name: "eth2", OK: true})
+	c.finishHooks()
+	c.assign("web", c.Self, fsm.ReasonDrain)
+	c.assign("db", c.Self, fsm.ReasonDrain)
+	step(5*time.Second, core.HookActive)
+	c.HostIPv4["eth0"] = extraIPv4
+	step(5*time.Second, "")
+	c.Step(core.LinkChanged{Name: "eth2"})
+	c.assign("db", c.Other, fsm.ReasonCheck)
+	c.Advance(5 * time.Second)
+	step(2*time.Minute, "")
+	c.Step(core.LinkChanged{Name: "eth2", OK: true})
+	c.LostAddress = []string{"eth0"}
+	c.Advance(lossReportTime)
+	c.wantLosses("after the backup hook has removed the address")
+}
+
 func TestMoveToOwnerForgetsAddressLoss(t *testing.T) {
 	c := coretest.NewPair(t, 0)
 	c.LostAddress = []string{"eth0"}

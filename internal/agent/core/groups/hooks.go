@@ -30,9 +30,10 @@ type hookDriver struct {
 	// Why this host stopped serving the group; empty if it has resumed since.
 	closeReason string
 
-	// When a hook of the group last finished, when a before_active or active hook did, and when any did while the
-	// service may have been running; zero if none has.
-	endedAt, startEndedAt, endedWithServiceAt election.Instant
+	// When a hook of the group last finished, when a before_active or active hook did, and when one did for
+	// which mayCleanUp was true; zero if none has.
+	endedAt, startEndedAt, cleanupEndedAt election.Instant
+	awaitsBackup                          bool // no backup hook has finished since the service may have been running
 }
 
 // AdvanceServices passes the state of each group that has advanced to its service, and runs the
@@ -235,10 +236,15 @@ func (h *hookDriver) recordEnd() {
 	if h.isStarting() {
 		h.startEndedAt = h.shared.Now
 	}
-	if h.service.Residue().NeedsStop() {
-		h.endedWithServiceAt = h.shared.Now
+	if h.mayCleanUp() {
+		h.cleanupEndedAt = h.shared.Now
+		h.awaitsBackup = h.service.Pending() != core.HookBackup
 	}
 }
+
+// mayCleanUp reports whether the group's hooks may have anything to undo on this host. A fault hook often only
+// notifies, and leaves that to the next backup hook.
+func (h *hookDriver) mayCleanUp() bool { return h.awaitsBackup || h.service.Residue().NeedsStop() }
 
 // isStarting reports whether a before_active or active hook is running or queued, be it a notification.
 func (h *hookDriver) isStarting() bool {
