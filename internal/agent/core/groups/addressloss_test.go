@@ -360,6 +360,34 @@ func TestAddressLeavesWithBackupAfterFault(t *testing.T) {
 	c.wantLosses("after the backup hook has removed the address")
 }
 
+// A group without a backup hook must not await one forever.
+func TestAddressLeavesBesideFormerGroupWithoutBackup(t *testing.T) {
+	c := newAddressHost(t, func(db *fsm.Group) {
+		db.Interface = "eth0"
+		db.TrackInterfaces = []fsm.TrackedInterface{{Interface: "eth2"}}
+		db.Hooks = fsm.Hooks{Fault: []string{"/page"}, Timeout: time.Hour}
+	}, "eth0")
+	setLink := func(ok bool) {
+		c.finishHooks()
+		c.Step(core.LinkChanged{Name: "eth2", OK: ok})
+		c.Advance(5 * time.Second)
+	}
+	c.assign("web", c.Self, fsm.ReasonDrain)
+	c.assign("db", c.Self, fsm.ReasonDrain)
+	setLink(true)
+	c.assign("db", c.Other, fsm.ReasonDrain)
+	setLink(false)
+	setLink(true)
+	c.HostIPv4["eth0"] = extraIPv4
+	c.Advance(2 * time.Minute)
+	setLink(false)
+	c.LostAddress = []string{"eth0"}
+	c.Advance(lossReportTime)
+	if v := c.Group("db"); v.PendingHook != "fault" || !c.Core.Controller.LastReport(c.Self.ID, "web").NoAddress {
+		t.Errorf("during the hook %q of db, the owner of web reports no loss, want one during fault", v.PendingHook)
+	}
+}
+
 func TestMoveToOwnerForgetsAddressLoss(t *testing.T) {
 	c := coretest.NewPair(t, 0)
 	c.LostAddress = []string{"eth0"}

@@ -33,7 +33,7 @@ type hookDriver struct {
 	// When a hook of the group last finished, when a before_active or active hook did, and when one did for
 	// which mayCleanUp was true; zero if none has.
 	endedAt, startEndedAt, cleanupEndedAt election.Instant
-	awaitsBackup                          bool // no backup hook has finished since the service may have been running
+	awaitsBackup                          bool // the group has not settled as a backup since its service may have been running
 }
 
 // AdvanceServices passes the state of each group that has advanced to its service, and runs the
@@ -136,6 +136,7 @@ func (h *hookDriver) onServiceAdvanced() {
 	}
 	if finished := h.service.Finished(); finished != h.finished {
 		h.finished = finished
+		h.awaitsBackup = h.awaitsBackup && !h.service.HasFinished(core.HookBackup)
 		h.groups.history.OnHookFinished()
 		if h.lifecycle.phase == preparing { // the before_active hook may have been removed
 			h.MarkDirty()
@@ -238,7 +239,7 @@ func (h *hookDriver) recordEnd() {
 	}
 	if h.mayCleanUp() {
 		h.cleanupEndedAt = h.shared.Now
-		h.awaitsBackup = h.service.Pending() != core.HookBackup
+		h.awaitsBackup = true
 	}
 }
 
