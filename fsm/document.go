@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 // MaxGroupName is the maximum length of a group name in bytes. It is limited because lease
@@ -318,6 +320,14 @@ func (d Document) AffinitySets() [][]*Group {
 		sets[root] = append(sets[root], &d.Groups[i])
 	}
 	return slices.DeleteFunc(sets, func(set []*Group) bool { return set == nil })
+}
+
+// AffinitySetOf returns the set in AffinitySets that contains the named group, or nil if there is no such group.
+func (d Document) AffinitySetOf(group string) []*Group {
+	set, _ := slicesx.Find(d.AffinitySets(), func(set []*Group) bool {
+		return slices.ContainsFunc(set, func(g *Group) bool { return g.Name == group })
+	})
+	return set
 }
 
 // linkLocalRoots partitions the groups into sets and returns the index of the first group in each

@@ -28,17 +28,8 @@ func (in *Inputs) WhyHeldElsewhere(g *fsm.Group, target fsm.InstanceID) string {
 
 // WhyStaysDown returns why the named group, or one that moves with it, would stay down on target, or "".
 func (in *Inputs) WhyStaysDown(group string, target fsm.InstanceID) string {
-	doc := &in.State.Document
-	roots := doc.AffinityRoots()
-	root := -1
-	for i := range doc.Groups {
-		if doc.Groups[i].Name == group {
-			root = roots[i]
-		}
-	}
-	for i := range doc.Groups {
-		g := &doc.Groups[i]
-		if roots[i] != root || in.Owner(g.Name) == target {
+	for _, g := range in.State.Document.AffinitySetOf(group) {
+		if in.Owner(g.Name) == target {
 			continue
 		}
 		if in.IsIncomplete(g.Name) {

@@ -71,7 +71,7 @@ func (h addressHistory) next(o addressObservation) addressHistory {
 	return next
 }
 
-// followOwn records what has become of the own addresses that an interface had before the observation o.
+// followOwn updates the entry of an interface. had lists its own addresses from before the observation o.
 func (h *addressHistory) followOwn(link string, had []netip.Addr, o addressObservation) {
 	current, exists := o.links[link]
 	isNoVIP := func(a netip.Addr) bool { return !slices.Contains(o.vips, a) }

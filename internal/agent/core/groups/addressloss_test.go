@@ -51,6 +51,18 @@ func newAddressHost(t *testing.T, edit func(db *fsm.Group), bare ...string) addr
 	return h
 }
 
+// newSharedLinkHost is like newAddressHost, but both groups are on eth0, which has no address. The arguments are for db.
+func newSharedLinkHost(t *testing.T, hooks fsm.Hooks, tracked ...fsm.TrackedInterface) addressHost {
+	hooks.Timeout = time.Hour
+	return newAddressHost(t, func(db *fsm.Group) { db.Interface, db.Hooks, db.TrackInterfaces = "eth0", hooks, tracked }, "eth0")
+}
+
+// removeAddress removes the address of eth0, and waits until the node would have reported a loss.
+func (h addressHost) removeAddress() {
+	h.LostAddress = []string{"eth0"}
+	h.Advance(lossReportTime)
+}
+
 func (h addressHost) assign(group string, to fsm.Node, reason fsm.Reason) {
 	seen := h.State.Assignments[group].Epoch
 	h.Apply(fsm.Command{Assign: &fsm.Assign{Group: group, Owner: to.ID, Seen: seen, Reason: reason}})
@@ -255,17 +267,13 @@ func TestAddressLeavesWithOneOfTwoGroups(t *testing.T) {
 	c.Advance(2 * time.Minute)
 	c.assign("db", c.Other, fsm.ReasonDrain)
 	c.Advance(5 * time.Second)
-	c.LostAddress = []string{"eth0"}
-	c.Advance(lossReportTime)
+	c.removeAddress()
 	c.wantLosses("after the address has followed db")
 }
 
 // A group that the node has never held does not explain why an owner's address disappears, even while its hook runs.
 func TestAddressLeavesBesideStandbyGroup(t *testing.T) {
-	c := newAddressHost(t, func(db *fsm.Group) {
-		db.Interface = "eth0"
-		db.Hooks = fsm.Hooks{Backup: []string{"/stop"}, Timeout: time.Hour}
-	}, "eth0")
+	c := newSharedLinkHost(t, fsm.Hooks{Backup: []string{"/stop"}})
 	c.assign("web", c.Self, fsm.ReasonDrain)
 	c.Advance(5 * time.Second)
 	c.HostIPv4["eth0"] = extraIPv4
@@ -273,8 +281,7 @@ func TestAddressLeavesBesideStandbyGroup(t *testing.T) {
 	if len(coretest.Effects[core.RunHook](c.Emitted)) == 0 {
 		t.Fatal("the backup hook of db has not begun")
 	}
-	c.LostAddress = []string{"eth0"}
-	c.Advance(lossReportTime)
+	c.removeAddress()
 	if !c.Core.Controller.LastReport(c.Self.ID, "web").NoAddress {
 		t.Error("after the loss, the owner of web reports NoAddress = false, want true")
 	}
@@ -282,10 +289,7 @@ func TestAddressLeavesBesideStandbyGroup(t *testing.T) {
 
 // After a crash, the stop hook of a group that the previous run held may remove an address while the node holds another.
 func TestAddressLeavesWithInheritedService(t *testing.T) {
-	c := newAddressHost(t, func(db *fsm.Group) {
-		db.Interface = "eth0"
-		db.Hooks = fsm.Hooks{Active: []string{"/start"}, Backup: []string{"/stop"}, Timeout: time.Hour}
-	}, "eth0")
+	c := newSharedLinkHost(t, fsm.Hooks{Active: []string{"/start"}, Backup: []string{"/stop"}})
 	c.finishHooks()
 	c.assign("db", c.Self, fsm.ReasonDrain)
 	c.Advance(5 * time.Second)
@@ -300,17 +304,13 @@ func TestAddressLeavesWithInheritedService(t *testing.T) {
 	if got := c.Group("web").State; got != nodestatus.GroupActive {
 		t.Fatalf("after the restart, the group web is %s, want active", got)
 	}
-	c.LostAddress = []string{"eth0"}
-	c.Advance(lossReportTime)
+	c.removeAddress()
 	c.wantLosses("after the stop hook of db has removed the address")
 }
 
 // Once a group has left and its service has stopped, its later hooks explain nothing on the owner of another group.
 func TestAddressLeavesBesideFormerGroup(t *testing.T) {
-	c := newAddressHost(t, func(db *fsm.Group) {
-		db.Interface = "eth0"
-		db.Hooks = fsm.Hooks{Active: []string{"/start"}, Backup: []string{"/stop"}, Timeout: time.Hour}
-	}, "eth0")
+	c := newSharedLinkHost(t, fsm.Hooks{Active: []string{"/start"}, Backup: []string{"/stop"}})
 	c.assign("web", c.Self, fsm.ReasonDrain)
 	for _, owner := range []fsm.Node{c.Self, c.Other} {
 		c.finishHooks()
@@ -322,8 +322,7 @@ func TestAddressLeavesBesideFormerGroup(t *testing.T) {
 	c.Advance(2 * time.Minute)
 	must.Get(c.Core.RerunHooks("db"))(t)
 	c.Advance(time.Second)
-	c.LostAddress = []string{"eth0"}
-	c.Advance(lossReportTime)
+	c.removeAddress()
 	if !c.Core.Controller.LastReport(c.Self.ID, "web").NoAddress {
 		t.Error("after the loss, the owner of web reports NoAddress = false, want true")
 	}
@@ -331,11 +330,7 @@ func TestAddressLeavesBesideFormerGroup(t *testing.T) {
 
 // A fault hook that only notifies leaves the address to the backup hook, which can run much later.
 func TestAddressLeavesWithBackupAfterFault(t *testing.T) {
-	c := newAddressHost(t, func(db *fsm.Group) {
-		db.Interface = "eth0"
-		db.TrackInterfaces = []fsm.TrackedInterface{{Interface: "eth2"}}
-		db.Hooks = fsm.Hooks{Active: []string{"/start"}, Backup: []string{"/stop"}, Fault: []string{"/page"}, Timeout: time.Hour}
-	}, "eth0")
+	c := newSharedLinkHost(t, fsm.Hooks{Active: []string{"/start"}, Backup: []string{"/stop"}, Fault: []string{"/page"}}, fsm.TrackedInterface{Interface: "eth2"})
 	step := func(d time.Duration, want core.Hook) {
 		c.finishHooks()
 		c.Advance(d)
@@ -355,18 +350,13 @@ func TestAddressLeavesWithBackupAfterFault(t *testing.T) {
 	c.Advance(5 * time.Second)
 	step(2*time.Minute, "")
 	c.Step(core.LinkChanged{Name: "eth2", OK: true})
-	c.LostAddress = []string{"eth0"}
-	c.Advance(lossReportTime)
+	c.removeAddress()
 	c.wantLosses("after the backup hook has removed the address")
 }
 
 // A group without a backup hook must not await one forever.
 func TestAddressLeavesBesideFormerGroupWithoutBackup(t *testing.T) {
-	c := newAddressHost(t, func(db *fsm.Group) {
-		db.Interface = "eth0"
-		db.TrackInterfaces = []fsm.TrackedInterface{{Interface: "eth2"}}
-		db.Hooks = fsm.Hooks{Fault: []string{"/page"}, Timeout: time.Hour}
-	}, "eth0")
+	c := newSharedLinkHost(t, fsm.Hooks{Fault: []string{"/page"}}, fsm.TrackedInterface{Interface: "eth2"})
 	setLink := func(ok bool) {
 		c.finishHooks()
 		c.Step(core.LinkChanged{Name: "eth2", OK: ok})
@@ -381,8 +371,7 @@ func TestAddressLeavesBesideFormerGroupWithoutBackup(t *testing.T) {
 	c.HostIPv4["eth0"] = extraIPv4
 	c.Advance(2 * time.Minute)
 	setLink(false)
-	c.LostAddress = []string{"eth0"}
-	c.Advance(lossReportTime)
+	c.removeAddress()
 	if v := c.Group("db"); v.PendingHook != "fault" || !c.Core.Controller.LastReport(c.Self.ID, "web").NoAddress {
 		t.Errorf("during the hook %q of db, the owner of web reports no loss, want one during fault", v.PendingHook)
 	}

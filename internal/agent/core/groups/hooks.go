@@ -33,7 +33,7 @@ type hookDriver struct {
 	// When a hook of the group last finished, when a before_active or active hook did, and when one did for
 	// which mayCleanUp was true; zero if none has.
 	endedAt, startEndedAt, cleanupEndedAt election.Instant
-	awaitsBackup                          bool // the group has not settled as a backup since its service may have been running
+	awaitsBackup                          bool // the service may have run, and the backup hook has not finished since
 }
 
 // AdvanceServices passes the state of each group that has advanced to its service, and runs the

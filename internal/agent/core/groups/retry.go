@@ -2,9 +2,11 @@ package groups
 
 import (
 	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/eligibility"
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 // This file has the transitions that retry a group's failed service. If the group is still on this
@@ -73,13 +75,10 @@ func (g *group) restartService() {
 
 // updateTogether tells each group which groups the cluster configuration keeps together with it.
 func (gs *Groups) updateTogether() {
-	doc := &gs.shared.State.Document
-	roots := doc.AffinityRoots()
-	sets := make([][]*groupEnv, len(roots))
-	for i, root := range roots {
-		sets[root] = append(sets[root], &gs.table.byName[doc.Groups[i].Name].groupEnv)
-	}
-	for i, root := range roots {
-		gs.table.byName[doc.Groups[i].Name].backoff.setTogether(sets[root])
+	for _, set := range gs.shared.State.Document.AffinitySets() {
+		together := slicesx.Map(set, func(g *fsm.Group) *groupEnv { return &gs.table.byName[g.Name].groupEnv })
+		for _, g := range set {
+			gs.table.byName[g.Name].backoff.setTogether(together)
+		}
 	}
 }

@@ -49,10 +49,8 @@ func (c *Controller) Move(group, node string) (none fsm.Command, _ error) {
 // together with it. A move of the group to the node ends that loss.
 func (c *Controller) HasLostAddress(group, node string) bool {
 	n, _ := c.shared.State.NodeByName(node)
-	isMoved := func(g *fsm.Group) bool { return g.Name == group }
-	isLost := func(g *fsm.Group) bool { return c.LastReport(n.ID, g.Name).NoAddress }
-	return slices.ContainsFunc(c.shared.State.Document.AffinitySets(), func(set []*fsm.Group) bool {
-		return slices.ContainsFunc(set, isMoved) && slices.ContainsFunc(set, isLost)
+	return slices.ContainsFunc(c.shared.State.Document.AffinitySetOf(group), func(g *fsm.Group) bool {
+		return c.LastReport(n.ID, g.Name).NoAddress
 	})
 }
 
