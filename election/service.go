@@ -11,7 +11,7 @@ const (
 	ServiceAwaitingStop
 	ServiceStarting // the before_active hook is running
 	ServiceRunning  // the before_active hook has succeeded
-	ServiceStopping // the backup or fault hook has yet to finish
+	ServiceStopping // the backup or fault hook has yet to finish; see also GroupState.RequestsReturn
 	// The backup or fault hook has failed or timed out, so the service may still be running.
 	ServiceStopFailed
 	ServiceStopTimedOut
@@ -30,6 +30,11 @@ func (p ServicePhase) String() string {
 // The next owner waits for that hook.
 func (p ServicePhase) HasYetToStop() bool {
 	return p == ServiceStarting || p == ServiceRunning || p == ServiceStopping
+}
+
+// HasFailedToStop reports whether the stop hook has failed or timed out.
+func (p ServicePhase) HasFailedToStop() bool {
+	return p == ServiceStopFailed || p == ServiceStopTimedOut
 }
 
 // IsDelayedByHooks reports whether the sender, if it owns the group, has not brought up the VIPs

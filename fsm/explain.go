@@ -168,11 +168,15 @@ func (x *explainer) describeNext() []string {
 	if text := x.describeTransition(); text != "" {
 		return []string{text}
 	}
-	var out notes
+	out := x.describeReturn(x.unit)
 	reason := x.exclusionReason(x.group, x.owner(x.group))
 	out.addIf(reason != 0, "the group should move (%s), but stays until another node is eligible: %s",
 		reason, reasonDescriptions[reason])
-	out.addIf(len(x.unit.siblings) > 0, "the groups that must be together are split, because every node is "+
+	isSplit := len(x.unit.siblings) > 0
+	isHeldApart := isSplit && x.heldApart[x.state.Document.AffinityRoots()[x.group]]
+	out.addIf(isHeldApart, "the groups that must be together are split, because the service of one failed to stop; "+
+		"fix its hook, and move that group to the others")
+	out.addIf(isSplit && !isHeldApart, "the groups that must be together are split, because every node is "+
 		"ineligible for one of them or recently failed to bring it up; they will be reunited as soon as one node can "+
 		"own them all")
 	return slices.Concat(out, x.describePolicy(x.unit, &x.groups[x.group]), x.describeConflicts(x.unit, x.proposed))
@@ -232,11 +236,14 @@ func (p *plan) describeWaitForRole(group int) string {
 // owner.
 func (p *plan) describePolicy(u *unit, g *Group) []string {
 	text := ""
+	_, hasReturned := p.findReturnedMember(u)
 	switch {
 	case g.placement() == PlacementLeader:
 		text = "placement is leader: the owner keeps the group even if another node becomes the leader"
 	case !g.Preempt.Yes:
 		text = "preempt is off: the owner keeps the group while it is healthy"
+	case hasReturned:
+		text = "a move was undone: preempt does not apply until the group fails over or is moved again"
 	case u.manual:
 		text = "the group was moved manually: preempt does not apply until it fails over or is moved again"
 	case g.placement() == PlacementPriority:
@@ -300,6 +307,7 @@ var reasonDescriptions = map[Reason]string{
 	ReasonCheckRecovered:  "that node passes the health checks",
 	ReasonNoLAN:           "its owner cannot reach the LAN of the VIPs",
 	ReasonStartFailed:     "the before_active hook failed on its owner",
+	ReasonStopFailed:      "its service failed to stop on that node",
 }
 
 func findAssign(all []Assign, group string) (Assign, bool) {

@@ -279,10 +279,7 @@ func (s *State) OwnerChange(group string, epoch uint64) (*Event, bool) {
 // NextOwnerChange returns the group's first change of owner after the assignment with the given
 // epoch, if that event is still in the history.
 func (s *State) NextOwnerChange(group string, epoch uint64) (*Event, bool) {
-	i, _ := slices.BinarySearchFunc(s.Events, epoch+1, func(e *Event, index uint64) int {
-		return cmp.Compare(e.Index, index)
-	})
-	for _, e := range s.Events[i:] {
+	for _, e := range s.eventsFrom(epoch + 1) {
 		if e.Kind == EventOwnerChanged && e.Group == group && e.From != e.To {
 			return e, true
 		}
@@ -290,13 +287,18 @@ func (s *State) NextOwnerChange(group string, epoch uint64) (*Event, bool) {
 	return nil, false
 }
 
+// eventsFrom returns the events that were created at the given log index or later.
+func (s *State) eventsFrom(index uint64) []*Event {
+	i, _ := slices.BinarySearchFunc(s.Events, index, func(e *Event, index uint64) int {
+		return cmp.Compare(e.Index, index)
+	})
+	return s.Events[i:]
+}
+
 // findOwnerEvent returns the position in s.Events of the event for the group's assignment with the
 // given epoch, or -1.
 func (s *State) findOwnerEvent(group string, epoch uint64) int {
-	i, _ := slices.BinarySearchFunc(s.Events, epoch, func(e *Event, index uint64) int {
-		return cmp.Compare(e.Index, index)
-	})
-	for ; i < len(s.Events) && s.Events[i].Index == epoch; i++ {
+	for i := len(s.Events) - len(s.eventsFrom(epoch)); i < len(s.Events) && s.Events[i].Index == epoch; i++ {
 		if e := s.Events[i]; e.Kind == EventOwnerChanged && e.Group == group {
 			return i
 		}

@@ -555,7 +555,7 @@ func isEligible(s *State, v PlacementView, group string, id InstanceID) bool {
 	g, ok := s.Document.Group(group)
 	node, known := s.Nodes[id]
 	nodeView := v.Nodes[id]
-	return ok && known && v.exclusionReason(s, &node, &nodeView, &g) == 0 &&
+	return ok && known && v.exclusionReason(s, &node, &nodeView, &g, waiver{}) == 0 &&
 		!isExcludedByRole(s, id, &nodeView, &g)
 }
 

@@ -90,6 +90,12 @@ func (s *State) IsDownSince(group string, epoch uint64) bool {
 	return false
 }
 
+// WasOpenedSince reports whether the history shows that an owner has brought the group up under the
+// assignment with the given epoch or a later one.
+func (s *State) WasOpenedSince(group string, epoch uint64) bool {
+	return slices.ContainsFunc(s.eventsFrom(epoch), func(e *Event) bool { return e.Group == group && e.Opened })
+}
+
 // A StopOutcome says how a new owner's wait for the service to stop on the previous owner ended.
 // With any outcome but StopSucceeded, the service may have been running on two nodes. The values are
 // ordered by how little is known about the previous owner.

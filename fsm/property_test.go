@@ -234,11 +234,11 @@ func checkAssign(t *testing.T, seed uint64, s *State, v PlacementView, a Assign)
 				seed, a)
 		}
 	case isEligible(s, v, a.Group, a.Owner):
-	case !anyEligible && v.exclusionReason(s, new(s.Nodes[a.Owner]), &to, &g) == ReasonNoLAN:
+	case !anyEligible && v.exclusionReason(s, new(s.Nodes[a.Owner]), &to, &g, waiver{}) == ReasonNoLAN:
 	case !anyEligible && to.BackingOff[a.Group] &&
-		v.exclusionReason(s, new(s.Nodes[a.Owner]), &to, &g) == ReasonCheck:
+		v.exclusionReason(s, new(s.Nodes[a.Owner]), &to, &g, waiver{}) == ReasonCheck:
 	case anyEligible, g.WhenAllFail == AllFailRelease,
-		v.exclusionReason(s, new(s.Nodes[a.Owner]), &to, &g) != ReasonCheck:
+		v.exclusionReason(s, new(s.Nodes[a.Owner]), &to, &g, waiver{}) != ReasonCheck:
 		t.Fatalf("seed %d: Place() proposes %+v, whose owner is ineligible; want an eligible node or a permitted fallback",
 			seed, a)
 	}

@@ -285,11 +285,15 @@ const (
 	ReasonCheckRecovered // a node passes the group's health checks again
 	ReasonNoLAN          // the owner cannot reach the group's LAN
 	ReasonStartFailed    // the owner's before_active hook failed
+	// The service failed to stop on the previous owner, so the group returns there. State.Apply must treat
+	// this reason like an unknown one, as builds up to 2c249059 do.
+	ReasonStopFailed
 )
 
 // String returns the reason as it appears in logs and JSON output.
 func (r Reason) String() string {
 	return enum.Name(r, "reason",
 		"first", "owner-lost", "not-open", "owner-unfit", "move", "shutdown", "document", "owner-gone",
-		"check-failed", "drain", "preempt", "apart", "together", "all-fail", "restore", "no-lan", "start-failed")
+		"check-failed", "drain", "preempt", "apart", "together", "all-fail", "restore", "no-lan", "start-failed",
+		"stop-failed")
 }

@@ -86,13 +86,14 @@ func goldenText(t *testing.T, name, got string) {
 // A fakeAgent is a fake daemon that is served on a real socket.
 type fakeAgent struct {
 	api.Admin
-	mu      sync.Mutex
-	state   nodestatus.Status
-	move    func(s *nodestatus.Status, group, node string) error // may change the state
-	release func(s *nodestatus.Status)
-	vrrp    api.VRRP
-	report  doctor.Report // the result of Doctor; if zero, a report without findings
-	try     func(api.TryRequest) (api.TryReport, error)
+	mu        sync.Mutex
+	state     nodestatus.Status
+	move      func(s *nodestatus.Status, group, node string) error // may change the state
+	followers []string                                             // the groups that follow a move
+	release   func(s *nodestatus.Status)
+	vrrp      api.VRRP
+	report    doctor.Report // the result of Doctor; if zero, a report without findings
+	try       func(api.TryRequest) (api.TryReport, error)
 
 	// next holds changes to state. Each call of Status applies one.
 	next []func(s *nodestatus.Status)
@@ -141,13 +142,13 @@ func (f *fakeAgent) Try(_ context.Context, req api.TryRequest, _ string) (api.Tr
 	return f.try(req)
 }
 
-func (f *fakeAgent) Move(_ context.Context, group, node string) (endsLoss bool, _ error) {
+func (f *fakeAgent) Move(_ context.Context, group, node string) (none nodestatus.MoveEffects, _ error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.move == nil {
-		return false, errors.New("unexpected call of Move")
+		return none, errors.New("unexpected call of Move")
 	}
-	return false, f.move(&f.state, group, node)
+	return nodestatus.MoveEffects{Followers: f.followers}, f.move(&f.state, group, node)
 }
 
 func (f *fakeAgent) Release() {

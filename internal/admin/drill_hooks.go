@@ -28,6 +28,9 @@ func describeHookDelay(r api.TryReport, v nodestatus.VIPStatus) string {
 	// The hook may have finished so late that the probes missed the VIP.
 	finishedLate := hookDurationMS(r.Event) > 0 && hookDurationMS(r.Event)+r.WorstFailoverMS > float64(r.DurationMS)
 	switch {
+	case v.Reason == fsm.ReasonStopFailed.String() && r.Event != nil && v.Epoch >= r.Event.Index:
+		return fmt.Sprintf("the service failed to stop on %s, so the move was undone; `quorate events` has the "+
+			"hook's error", v.Owner)
 	case movedOn:
 		return fmt.Sprintf("the before_active hook failed on %s; see the log there", r.Event.To)
 	case v.StartFailed:

@@ -30,6 +30,8 @@ func TestDrillWithBeforeActive(t *testing.T) {
 			[]string{"the VIP is still down", "was down for 10"}},
 		"the hook fails on the only node": {nil, 10_000, false, status{Owner: "n2", StartFailed: true},
 			[]string{"the before_active hook failed on n2"}},
+		"the move is undone": {nil, 100, true, status{Owner: "n1", Epoch: 19, Reason: "stop-failed"},
+			[]string{"the service failed to stop on n1"}},
 		"the hook fails and the group moves on": {nil, 100, true, status{Owner: "n1", Epoch: 19, Reason: "start-failed"},
 			[]string{"the before_active hook failed on n2"}},
 	} {

@@ -23,21 +23,27 @@ var errMoveUnsupported = errors.New("groups cannot be moved with election: vrrp,
 // starts serving the group only after the previous owner has released it; use Status to follow the
 // progress.
 //
-// A move makes the node forget that it has lost its own address, which endsLoss reports. A replica cannot get the
-// group, so it forgets the loss when it refuses a move to itself.
-func (a *Agent) Move(ctx context.Context, group, node string) (endsLoss bool, _ error) {
+// A move makes the node forget that it has lost its own address. A replica cannot get the group, so it forgets
+// the loss when it refuses a move to itself.
+func (a *Agent) Move(ctx context.Context, group, node string) (none nodestatus.MoveEffects, _ error) {
 	if a.cluster == nil {
-		return false, errMoveUnsupported
+		return none, errMoveUnsupported
 	}
-	var hasLoss atomic.Bool // the loop may still run the validation after ctx has ended
+	var effects atomic.Pointer[nodestatus.MoveEffects] // the loop may still run the validation after ctx has ended
 	err := a.runCommand(ctx, func() (fsm.Command, error) {
-		hasLoss.Store(a.cluster.Controller.HasLostAddress(group, node))
-		return a.cluster.Controller.Move(group, node)
+		cmd, err := a.cluster.Controller.Move(group, node)
+		if err == nil {
+			effects.Store(new(a.cluster.Controller.EffectsOf(*cmd.Assign)))
+		}
+		return cmd, err
 	})
-	if errors.Is(err, core.ErrReplicaLostAddress) {
-		return false, a.forgetLossOfReplica(ctx, group, node, err)
+	switch {
+	case errors.Is(err, core.ErrReplicaLostAddress):
+		return none, a.forgetLossOfReplica(ctx, group, node, err)
+	case err != nil:
+		return none, err
 	}
-	return err == nil && hasLoss.Load(), err
+	return *effects.Load(), nil
 }
 
 // forgetLossOfReplica ends the replica's loss if it is this node, and adds the outcome to the refusal of the move.
@@ -57,7 +63,17 @@ func (a *Agent) forgetLossOfReplica(ctx context.Context, group, replica string, 
 // the change is committed. The node's groups move as soon as other nodes can take them; use Status
 // to follow the progress.
 func (a *Agent) Drain(ctx context.Context, node string, drained bool, by string) error {
-	return a.runCommand(ctx, func() (fsm.Command, error) { return a.cluster.Controller.Drain(node, drained, by) })
+	err := a.runCommand(ctx, func() (fsm.Command, error) { return a.cluster.Controller.Drain(node, drained, by) })
+	if err != nil || !drained {
+		return err
+	}
+	cmds, err := query(ctx, a, func() []fsm.Command { return a.cluster.Controller.RenewDrain(node) })
+	for _, cmd := range cmds {
+		if err := a.Commit(ctx, cmd); err != nil && !errors.Is(err, fsm.ErrStale) { // stale if it has moved
+			return fmt.Errorf("try again to move group %s: %w", cmd.Assign.Group, err)
+		}
+	}
+	return err
 }
 
 // SetVotePriority sets a member's vote priority, and returns once the change is committed.

@@ -74,6 +74,9 @@ type Moved struct {
 	Epoch uint64 `json:"epoch"`
 	From  string `json:"from"` // the previous owner; empty if there was none
 	To    string `json:"to"`   // the new owner
+	// The groups with a before_active hook that move along (together). If the service of one fails to stop,
+	// all groups return.
+	Followers []string `json:"followers,omitempty"`
 	// A possible problem with the move, which was carried out regardless.
 	Warning string `json:"warning,omitempty"`
 }

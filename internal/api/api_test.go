@@ -35,8 +35,8 @@ func (f *fakeAgent) VRRP(ctx context.Context) (VRRP, error) {
 	return VRRP{Node: st.Node}, err
 }
 
-func (f *fakeAgent) Move(_ context.Context, group, node string) (endsLoss bool, _ error) {
-	return f.endsLoss, f.move(group, node)
+func (f *fakeAgent) Move(_ context.Context, group, node string) (nodestatus.MoveEffects, error) {
+	return nodestatus.MoveEffects{EndsAddressLoss: f.endsLoss}, f.move(group, node)
 }
 
 func (f *fakeAgent) Doctor(_ context.Context, req DoctorRequest) (doctor.Report, error) {

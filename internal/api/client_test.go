@@ -31,7 +31,7 @@ func TestClient(t *testing.T) {
 		t.Errorf("Release() = %+v, %v with %d calls to the agent; want the group web and 1 call",
 			r, err, agent.released)
 	}
-	if m, err := c.Move(t.Context(), "web", "n2"); err != nil || m != (Moved{Epoch: 9, From: "n1", To: "n2"}) {
+	if m, err := c.Move(t.Context(), "web", "n2"); err != nil || !cmp.Equal(m, Moved{Epoch: 9, From: "n1", To: "n2"}) {
 		t.Errorf("Move(web, n2) = %+v, %v; want epoch 9, from n1 to n2", m, err)
 	}
 	agent.move = func(string, string) error { return errors.New("node n2 is stopping") }

@@ -19,6 +19,7 @@ import (
 	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
+	"github.com/quorate/quorate/internal/util/slicesx"
 	"github.com/quorate/quorate/internal/util/syncx"
 )
 
@@ -219,7 +220,7 @@ func (h *handler) handleMove(r *http.Request, req MoveRequest) (any, error) {
 		return nil, err
 	}
 	before := FindGroup(st, req.Group)
-	endsLoss, err := h.agent.Move(ctx, req.Group, req.Node)
+	effects, err := h.agent.Move(ctx, req.Group, req.Node)
 	if err != nil {
 		return nil, fmt.Errorf("move %s to %s: %w", req.Group, req.Node, err)
 	}
@@ -228,6 +229,9 @@ func (h *handler) handleMove(r *http.Request, req MoveRequest) (any, error) {
 	for range syncx.Ticks(ctx, applyPollInterval) {
 		if st, err := h.agentStatus(r); err == nil {
 			after = FindGroup(st, req.Group)
+		}
+		if epoch, ok := h.findUndoneMove(req, before.Epoch, after); ok {
+			after.Owner, after.Epoch = req.Node, epoch
 		}
 		if after.Epoch > before.Epoch && after.Owner == req.Node {
 			break
@@ -244,17 +248,30 @@ func (h *handler) handleMove(r *http.Request, req MoveRequest) (any, error) {
 	}
 	h.opts.Log.Info("moved group on request",
 		"group", req.Group, "from", before.Owner, "to", req.Node, "epoch", after.Epoch)
-	m := Moved{Epoch: after.Epoch, From: before.Owner, To: req.Node}
+	m := Moved{Epoch: after.Epoch, From: before.Owner, To: req.Node, Followers: effects.Followers}
 	if slices.Contains(before.NoLAN, req.Node) {
 		m.Warning = fmt.Sprintf("%s has not confirmed that it can reach the LAN of %s (no-lan), which is normal "+
 			"just after a start; if this lasts for a minute, the group moves to another node", req.Node, req.Group)
 	}
-	if endsLoss {
+	if effects.EndsAddressLoss {
 		m.Warning = humanize.JoinNonEmpty("; ", m.Warning, req.Node+" has lost its own address on an interface that "+
 			req.Group+" needs, and this move has cleared the warning about that; check that clients behind a "+
 			"router still get replies")
 	}
 	return m, nil
+}
+
+// findUndoneMove returns the epoch of a requested move that was undone before this node saw it take effect. The
+// response must not depend on how quickly a hook fails. before is the group's epoch before the request.
+func (h *handler) findUndoneMove(req MoveRequest, before uint64, now nodestatus.VIPStatus) (epoch uint64, ok bool) {
+	if now.Epoch <= before || now.Owner == req.Node || !now.BeforeActive {
+		return 0, false
+	}
+	history, _ := h.agent.Events(before) // on error, the history is empty
+	e, ok := slicesx.Find(history.Events, func(e Event) bool {
+		return e.Index > before && e.Group == req.Group && e.To == req.Node && e.Reason == fsm.ReasonMove.String()
+	})
+	return e.Index, ok
 }
 
 func (h *handler) handleRelease(r *http.Request, _ struct{}) (any, error) {

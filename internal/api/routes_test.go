@@ -190,6 +190,25 @@ func movingAgent(polls int, after nodestatus.VIPStatus) *fakeAgent {
 
 const moveBody = `{"group":"web","node":"n2"}`
 
+// An undoneMoveAdmin has a history in which the group web has moved to n2, and returned.
+type undoneMoveAdmin struct{ Admin }
+
+func (undoneMoveAdmin) Events(uint64) (Events, error) {
+	return Events{Events: []Event{
+		{Index: 9, Group: "web", To: "n2", Reason: "move"},
+		{Index: 10, Group: "web", To: "n1", Reason: "stop-failed"},
+	}}, nil
+}
+
+func TestMoveThatIsUndoneAtOnce(t *testing.T) {
+	agent := movingAgent(0, nodestatus.VIPStatus{Name: "web", Owner: "n1", Epoch: 10, BeforeActive: true})
+	agent.Admin = undoneMoveAdmin{}
+	const want = `{"epoch":9,"from":"n1","to":"n2"}`
+	if got, body := sendRequest(t, agent, "POST", routeMove.path, moveBody); got != 200 || body != want {
+		t.Errorf("POST /v1/move = %d %s, want 200 %s", got, body, want)
+	}
+}
+
 func TestMove(t *testing.T) {
 	moved := nodestatus.VIPStatus{Name: "web", Owner: "n2", Epoch: 9}
 	for _, polls := range []int{0, 1, 50} { // a follower applies the move with a delay

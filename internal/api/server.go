@@ -25,7 +25,7 @@ type Agent interface {
 	VRRP(ctx context.Context) (VRRP, error)
 	// Move assigns a group to a node and returns once the assignment is committed. endsLoss means that
 	// the node has lost its own address, and forgets that because of the move.
-	Move(ctx context.Context, group, node string) (endsLoss bool, _ error)
+	Move(ctx context.Context, group, node string) (nodestatus.MoveEffects, error)
 	// Release makes this node release all its groups. It does not wait for completion.
 	Release()
 	// Doctor runs probes on every node and evaluates the results.

@@ -68,7 +68,7 @@ func (n *node) status(ctx context.Context) (nodestatus.Status, error) {
 func (b apiBackend) Status(ctx context.Context) (nodestatus.Status, error) { return b.n.status(ctx) }
 
 // Move assigns a group to the named node.
-func (b apiBackend) Move(ctx context.Context, group, node string) (endsLoss bool, _ error) {
+func (b apiBackend) Move(ctx context.Context, group, node string) (nodestatus.MoveEffects, error) {
 	return b.n.agent.Move(ctx, group, node)
 }
 

@@ -27,6 +27,7 @@ var reasons = map[string]string{
 	"together":     "the group must stay together with another group",
 	"no-lan":       "the owner could not reach the LAN of the VIPs, and another node could",
 	"start-failed": "the before_active hook failed on the owner",
+	"stop-failed":  "the service failed to stop in a planned move, so the group returned",
 
 	// Reasons why a node released a group. Package eligibility has those why a node cannot hold one.
 	"lease-expired":     "no majority confirmed the lease in time",

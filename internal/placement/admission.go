@@ -30,6 +30,8 @@ func IsUrgent(r fsm.Reason) bool {
 
 func (l Limits) of(r fsm.Reason) int {
 	switch {
+	case r == fsm.ReasonStopFailed: // the request for the return expires
+		return math.MaxInt
 	case IsUrgent(r):
 		return l.Urgent
 	case r == fsm.ReasonFirstOwner:

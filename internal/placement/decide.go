@@ -63,6 +63,7 @@ func (p *Planner) Decide(in *Inputs) Decision {
 	}
 	d.Moves, d.Withheld = p.placeWithEvidence(in, in.decisionView(unserved))
 	d.withhold(func(a fsm.Assign) Objection { return in.objectionTo(a, unserved[a.Group]) })
+	d.returnGroups(in)
 	d.awaitContact(in)
 	d.admit(in)
 	for i, a := range d.Moves {

@@ -111,7 +111,7 @@ func (e *evidence) isGainByWeights(a fsm.Assign) bool {
 		}
 	}
 	preempt := e.preempt[a.Group]
-	return preempt.Yes && current.Reason != fsm.ReasonMove && target.FitFor[a.Group] >= preempt.Delay
+	return preempt.Yes && !current.Reason.SuspendsPreemption() && target.FitFor[a.Group] >= preempt.Delay
 }
 
 // markDoubtful marks every node that is known to be no better off than the owner of the group that a

@@ -185,6 +185,7 @@ var laterFields = map[string]bool{
 	"Service": true, "Checks": true, "Stopped": true, "Started": true, "StopOutcome": true, "NodeHooks": true,
 	"HealthChanges": true, "StartFailed": true, "HeavyLoss": true, "Outage": true, "ServedUntil": true,
 	"Released": true, "FullWeights": true, "Stop": true, "NoAddress": true, "NoAdverts": true,
+	"ReturnsGroups": true, "RequestsReturn": true,
 }
 
 // populate recursively sets all fields of v. Numbers get distinct values where their type allows.

@@ -95,13 +95,19 @@ func TestFailedStopAfterRestart(t *testing.T) {
 		c.behaviors["n1 backup"] = hookBehavior{result: hookFails}
 		c.behaviors["n1 fault"] = hookBehavior{result: hookFails}
 	}
+	failOver := func(c *hookCluster) {
+		failStops(c)
+		c.n1.reportHealth(false)
+		c.runUntil("n2 active succeeds")
+		c.Run(2 * time.Second)
+	}
 	for name, tt := range map[string]struct {
 		before func(*hookCluster)
 		want   bool
 	}{
 		"a crash of the owner":  {func(*hookCluster) {}, true},
 		"a successful stop":     {handOver, false},
-		"a failed stop":         {func(c *hookCluster) { failStops(c); handOver(c); c.Run(2 * time.Second) }, true},
+		"a failed stop":         {failOver, true},
 		"a crash while cut off": {func(c *hookCluster) { c.isolate(c.n1.i) }, true},
 	} {
 		for _, hasRecord := range []bool{true, false} {

@@ -39,7 +39,8 @@ var storyConditions = map[string]func(s *Story, a storyArgs) bool{
 	// H A H: the latest segment of the first host's download reached the client from the second.
 	"downloads": storyDownloads,
 	// KIND H H: a matching datagram is being delayed.
-	"kept": func(s *Story, a storyArgs) bool { return s.net.interceptor.hasDelayed(a.word(0), a.word(1), a.word(2)) },
+	"kept":    func(s *Story, a storyArgs) bool { return s.net.interceptor.hasDelayed(a.word(0), a.word(1), a.word(2)) },
+	"started": storyHasStarted, // H G: the host has begun the group's before_active hook at some time
 	// H: the host is a cluster member.
 	"known": func(s *Story, a storyArgs) bool { _, ok := s.state(a.leader()).Nodes[a.host(0).node.ID]; return ok },
 	// H IP: the cluster has that address on record for the host.

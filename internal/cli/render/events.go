@@ -41,6 +41,10 @@ func EventColumns(e api.Event, now time.Time) []string {
 			released := cmp.Or(nodestatus.DescribeReason(e.ReleaseReason), e.ReleaseReason)
 			details = humanize.JoinNonEmpty("; ", e.From+" had released the group: "+released, details)
 		}
+		if e.Reason == fsm.ReasonStopFailed.String() {
+			details = humanize.JoinNonEmpty("; ", "the service failed to stop on "+e.To+", so the move was undone, and "+
+				"preemption is off until the next move", details)
+		}
 		if e.From == e.To {
 			action = "stays on " + e.To
 		}

@@ -72,8 +72,9 @@ var groupCatalog = map[finding.ID]catalogEntry{
 	},
 	finding.StopHookFailed: {
 		cause: "The `backup` or `fault` hook of a group failed or timed out on a node that has held the group, " +
-			"and has not succeeded there since.",
-		impact: "if the hook stops the service, the service may now be running on two hosts",
+			"and has not succeeded there since. With the code `move-undone`, the group has therefore returned to a " +
+			"node that is drained or has priority 0, and stays until you repeat the drain or move it.",
+		impact: "if the hook stops the service, the service may be running on two hosts now, or after the next failover",
 		fix: "see the hook's output in `journalctl -u quorate` on that node, fix the cause, and run `quorate rerun " +
 			"GROUP --node NODE`",
 		topic: "hooks.md#when-a-hook-fails",

@@ -370,6 +370,7 @@ var mutants = []mutant{
 		test: "./tests/sim TestPlannedMoveOrdersHooks",
 	},
 	{rule: "await-stop-elsewhere", body: `return 0, true`, test: "./tests/sim TestChainOfMovesAwaitsFirstOwner"},
+	{rule: "no-start-after-failed-stop", body: `return false`, test: "./tests/sim TestStories/failed-stop-undoes-move"},
 	{rule: "await-before-active", body: `return s.mayBegin`, test: "./tests/sim TestPlannedMoveOrdersHooks"},
 	{
 		rule: "keep-service-only-without-owner",

@@ -218,12 +218,12 @@ func (c *Cluster) groups() (names []string) {
 }
 
 // Move assigns a group to a node.
-func (c *Cluster) Move(_ context.Context, group, node string) (endsLoss bool, _ error) {
+func (c *Cluster) Move(_ context.Context, group, node string) (none nodestatus.MoveEffects, _ error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.owners[group] = node
 	c.moves++
-	return false, nil
+	return none, nil
 }
 
 // Drain sets whether a node is drained. Draining moves the node's groups to the highest-numbered

@@ -217,8 +217,11 @@ func TestMoveForgetsAddressLoss(t *testing.T) {
 			h := newAddressHost(t, tt.edit)
 			h.LostAddress = []string{"eth0", "eth1"}
 			h.Advance(lossReportTime)
-			if !h.Core.Controller.HasLostAddress("web", h.Self.Name) || h.Core.Controller.HasLostAddress("web", h.Other.Name) {
-				t.Error("HasLostAddress(web) does not single out the node that has lost its address")
+			endsLoss := func(n fsm.Node) bool {
+				return h.Core.Controller.EffectsOf(fsm.Assign{Group: "web", Owner: n.ID}).EndsAddressLoss
+			}
+			if !endsLoss(h.Self) || endsLoss(h.Other) {
+				t.Error("EffectsOf(a move of web) does not single out the node that has lost its address")
 			}
 			to := h.Self
 			if tt.toOther {

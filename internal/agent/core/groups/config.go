@@ -169,6 +169,7 @@ func (g *group) applyAssignment() {
 	}
 	g.resetLingeringConnections()
 	isReplayed := a.Epoch <= g.shared.LogAtStart.LastCommand
+	g.returnRequest.onAssigned(isReplayed)
 	if a.Owner == g.shared.Self.ID && a.Reason == fsm.ReasonMove && !isReplayed {
 		g.forgetAddressLosses()
 	}

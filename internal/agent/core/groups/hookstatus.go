@@ -75,6 +75,9 @@ func (g *group) setHookStatus(v *nodestatus.VIPStatus, now election.Instant) {
 		v.HarmlessHookError = g.service.HarmlessError()
 	}
 	g.setStartStatus(v, now)
+	if f := g.returnRequest.failure; f.Hook != "" {
+		v.ReturnCause = &nodestatus.StopHookFailure{Node: g.shared.Self.Name, Hook: string(f.Hook), Error: f.Err}
+	}
 	v.HookFailure = g.shared.State.HookFailure(g.name)
 	if failure, known := g.activeHookResult(); known {
 		v.HookFailure = failure

@@ -25,6 +25,7 @@ import (
 func (g *group) advance() {
 	g.ownerChecks.update()
 	g.backoff.update(g.unowned.isRunning())
+	g.returnRequest.update()
 	g.watchVacancy()
 	g.eligibility.trackFaultCause()
 	g.retryRepair()

@@ -17,8 +17,9 @@ import (
 // operator how far the start has come.
 type serviceStart struct {
 	*groupEnv
-	service *service.Machine
-	history *history.Group
+	service       *service.Machine
+	history       *history.Group
+	returnRequest *returnRequest
 
 	preparation
 }
@@ -156,6 +157,8 @@ func (s *serviceStart) servicePhase() election.ServicePhase {
 	case s.service.Target() == "" && !s.lifecycle.isOpen() && s.shared.Since(s.createdAt) > s.maxStopTime():
 		// The daemon has not run its first hook, and there is no limit on when it will.
 		return election.ServiceUnknown
+	case s.lifecycle.phase != preparing && s.returnRequest.blocksStartElsewhere():
+		return election.ServiceStopping
 	case s.lifecycle.phase != preparing || phase.HasYetToStop():
 		return phase
 	case s.mayBegin: // the hook waits for a free slot

@@ -8,6 +8,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/eligibility"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
@@ -45,13 +46,16 @@ func (c *Controller) Move(group, node string) (none fsm.Command, _ error) {
 	return fsm.Command{Assign: &fsm.Assign{Group: group, Owner: n.ID, Seen: a.Epoch, Reason: fsm.ReasonMove}}, nil
 }
 
-// HasLostAddress reports whether the named node has lost its own address for a group, or for one that must be
-// together with it. A move of the group to the node ends that loss.
-func (c *Controller) HasLostAddress(group, node string) bool {
-	n, _ := c.shared.State.NodeByName(node)
-	return slices.ContainsFunc(c.shared.State.Document.AffinitySetOf(group), func(g *fsm.Group) bool {
-		return c.LastReport(n.ID, g.Name).NoAddress
-	})
+// EffectsOf returns what the manual move a does besides moving its group.
+func (c *Controller) EffectsOf(a fsm.Assign) nodestatus.MoveEffects {
+	set := c.shared.State.Document.AffinitySetOf(a.Group)
+	effects := nodestatus.MoveEffects{
+		EndsAddressLoss: slices.ContainsFunc(set, func(g *fsm.Group) bool { return c.LastReport(a.Owner, g.Name).NoAddress }),
+	}
+	if len(set) > 1 {
+		effects.Followers = c.Inputs().Followers(a)
+	}
+	return effects
 }
 
 // refusalOf returns the error for a move that the obstacle o blocks.

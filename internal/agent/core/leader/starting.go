@@ -21,9 +21,9 @@ func (c *Controller) recordHookDelay(from fsm.InstanceID, s election.GroupState)
 }
 
 // isStartingUndisturbed reports whether a group must stay where it is because its service is
-// starting. That is so while the before_active hook runs on an owner that is reachable and not
-// drained. A health check may well fail during the start, so neither a health check nor a
-// preference may move the group.
+// starting. That is so while the before_active hook runs on an owner that is reachable, and that is not
+// drained or has got the group back. A health check may well fail during the start, so neither a health
+// check nor a preference may move the group.
 func (c *Controller) isStartingUndisturbed(group string, o *openProgress) bool {
 	if o.delayedAt == 0 { // the common case: the group has never waited for a hook
 		return false
@@ -31,5 +31,6 @@ func (c *Controller) isStartingUndisturbed(group string, o *openProgress) bool {
 	owner := c.shared.GroupOwner(group)
 	r := c.LastReport(owner, group)
 	isStarting := r.Phase == election.PhaseWaiting && r.Service == election.ServiceStarting
-	return isStarting && c.shared.ReceivesFrom(owner) && !c.shared.State.Drained[owner]
+	hasReturned := c.shared.State.Assignments[group].Reason == fsm.ReasonStopFailed
+	return isStarting && c.shared.ReceivesFrom(owner) && (!c.shared.State.Drained[owner] || hasReturned)
 }

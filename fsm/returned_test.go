@@ -1,0 +1,101 @@
+package fsm
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+)
+
+func (sc *scene) drain(name string, drained bool) {
+	sc.do(Command{Drain: &Drain{Node: sc.id(name), Drained: drained}})
+}
+
+// setPriorities replaces the priorities of the first group.
+func (sc *scene) setPriorities(priorities map[string]uint8) {
+	d := sc.s.Document
+	d.Groups = slices.Clone(d.Groups)
+	d.Groups[0].Priority = priorities
+	sc.do(Command{Replace: &Replace{Seen: d.Revision, Document: d}})
+}
+
+func (sc *scene) wantKept(want map[string]Reason) {
+	sc.t.Helper()
+	if diff := cmp.Diff(want, sc.s.KeptGroups()); diff != "" {
+		sc.t.Errorf("KeptGroups() differs (-want +got):\n%s", diff)
+	}
+}
+
+func TestReturnedGroupOutlastsOnlyAnEarlierDrain(t *testing.T) {
+	sc := newScene(t, 2, doc(group("web", "10.0.0.1/24"))).on("web=n1", ReasonFirstOwner)
+	sc.drain("n1", true)
+	sc.want("web=n2:drain")
+	sc.on("web=n1", ReasonStopFailed).want("")
+	sc.wantKept(map[string]Reason{"web": ReasonDrain})
+
+	sc.drain("n1", false)
+	sc.wantKept(map[string]Reason{})
+	sc.drain("n1", true)
+	sc.wantKept(map[string]Reason{})
+	sc.want("web=n2:drain")
+}
+
+func TestReturnedGroupOutlastsOnlyAnEarlierPriorityOfZero(t *testing.T) {
+	sc := newScene(t, 2, doc(group("web", "10.0.0.1/24"))).on("web=n1", ReasonStopFailed)
+	sc.setPriorities(map[string]uint8{"n1": 0})
+	sc.want("web=n2:document")
+	sc.on("web=n1", ReasonStopFailed).want("")
+	sc.setPriorities(map[string]uint8{"n1": 0, "n2": 120}) // an unrelated change
+	sc.want("")
+	sc.wantKept(map[string]Reason{"web": ReasonConfigChanged})
+}
+
+func TestPreferencesDoNotMoveReturnedGroup(t *testing.T) {
+	for name, tt := range map[string]struct {
+		edit func(*Group)
+		want string
+	}{
+		"priority": {func(g *Group) {
+			g.Placement, g.Preempt.Yes, g.Priority = PlacementPriority, true, map[string]uint8{"n2": 200}
+		}, "db=n2:preempt"},
+		"spread": {func(g *Group) { g.Placement, g.Preempt.Yes = PlacementSpread, true }, "db=n2:preempt"},
+		"apart": {func(g *Group) {
+			if g.Name == "web" {
+				g.Apart = []string{"db"}
+			}
+		}, "db=n2:apart"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			db, web := group("db", "10.0.0.1/24"), group("web", "10.0.0.2/24")
+			tt.edit(&db)
+			tt.edit(&web)
+			sc := newScene(t, 2, doc(db, web)).on("db=n1", ReasonFirstOwner).on("web=n1", ReasonStopFailed)
+			sc.want(tt.want)
+			sc.on("db=n1", ReasonStopFailed).want("")
+		})
+	}
+}
+
+// A partner follows the returned group to a drained node, but not to one where it has never been allowed.
+func TestPartnerOfReturnedGroup(t *testing.T) {
+	web, db := group("web", "10.0.0.1/24"), group("db", "10.0.0.2/24")
+	web.Together = []string{"db"}
+	sc := newScene(t, 2, doc(web, db)).on("web=n2", ReasonDrain)
+	sc.drain("n1", true)
+	sc.on("db=n1", ReasonStopFailed).want("web=n1:together")
+
+	sc.setPriorities(map[string]uint8{"n1": 0})
+	sc.on("web=n2", ReasonLost).on("db=n1", ReasonStopFailed).want("")
+	e, err := ExplainMoves(sc.s, sc.v, "db", nil)
+	want := []string{
+		"db has returned to n1, because its service failed to stop there (`quorate events` has the hook's error); " +
+			"preemption is off until the next move or failover",
+		"the group stays although n1 is drained, until you run `quorate drain n1` again",
+		"the groups that must be together are split, because the service of one failed to stop; fix its hook, and " +
+			"move that group to the others",
+		"placement is leader: the owner keeps the group even if another node becomes the leader",
+	}
+	if diff := cmp.Diff(want, e.Next); err != nil || diff != "" {
+		t.Errorf("ExplainMoves(db) error = %v, want nil; Next (-want +got):\n%s", err, diff)
+	}
+}
