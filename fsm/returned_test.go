@@ -99,3 +99,47 @@ func TestPartnerOfReturnedGroup(t *testing.T) {
 		t.Errorf("ExplainMoves(db) error = %v, want nil; Next (-want +got):\n%s", err, diff)
 	}
 }
+
+// On healthy nodes whose stop hooks fail at random, the moves and returns must come to an end.
+func TestReturnsComeToRest(t *testing.T) {
+	for seed := range uint64(randomRuns) {
+		gen := newGenerator(seed)
+		s := gen.state()
+		v := PlacementView{Nodes: map[InstanceID]NodeView{}}
+		failing := map[InstanceID]map[string]bool{}
+		for _, n := range SortedByName(s.Nodes) {
+			v.Nodes[n.ID] = NodeView{Alive: true}
+			failing[n.ID] = map[string]bool{}
+			for _, g := range s.Document.Groups {
+				failing[n.ID][g.Name] = gen.chance(50)
+			}
+		}
+		// Groups that share a link-local address cannot be split. The old owner ends their loop by not asking.
+		isPulledByForce := func(s *State, a Assign) bool {
+			return slices.ContainsFunc(s.Document.AffinitySetOf(a.Group), func(g *Group) bool {
+				other := s.Assignments[g.Name]
+				return a.Reason == ReasonAffinity && other.Owner == a.Owner && !other.Reason.IsUnforced()
+			})
+		}
+		for round := 0; ; round++ {
+			moves := Place(s, v)
+			if len(moves) == 0 {
+				break
+			}
+			if round > 4*len(s.Document.Groups) {
+				t.Fatalf("seed %d: Place() still proposes %+v after %d rounds, want no moves", seed, moves, round)
+			}
+			before := s
+			for _, a := range moves {
+				s = commit(t, s, v, a)
+			}
+			for _, a := range moves {
+				was := before.Assignments[a.Group]
+				if a.Reason.IsUnforced() && failing[was.Owner][a.Group] && !(was.Reason == ReasonStopFailed && isPulledByForce(s, a)) {
+					back := Assign{Group: a.Group, Owner: was.Owner, Seen: s.Assignments[a.Group].Epoch, Reason: ReasonStopFailed}
+					s = commit(t, s, v, back)
+				}
+			}
+		}
+	}
+}
