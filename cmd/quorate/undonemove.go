@@ -112,7 +112,7 @@ func (u *undoneMoves) describeOutcome(e api.Event) string {
 	switch {
 	case !hasFailedAfterReturn(v, e):
 		return fmt.Sprintf("The service may still be running there, so the move was undone, and %s is back on %s. "+
-			"Fix the cause and try again. To force the move, stop quorate on %[2]s", e.Group, e.To)
+			"Fix the cause and try again. To force the move, stop the daemon on %[2]s", e.Group, e.To)
 	case v.Owner == e.To:
 		return fmt.Sprintf("The move was undone, but the before_active hook then failed on %s. If another node "+
 			"takes over, the service may be running on both. Run `quorate status`", e.To)

@@ -22,7 +22,7 @@ func returnAdmin(group string) api.Admin {
 
 func TestMoveAndDrainFailIfUndone(t *testing.T) {
 	for want, change := range map[string]func(*nodestatus.VIPStatus){
-		"web is back on n1. Fix the cause and try again. To force the move, stop quorate on n1": func(v *nodestatus.VIPStatus) {
+		"web is back on n1. Fix the cause and try again. To force the move, stop the daemon on n1": func(v *nodestatus.VIPStatus) {
 			v.Owner, v.Epoch, v.Reason, v.State = "n1", 20, "stop-failed", nodestatus.GroupActive
 		},
 		"the before_active hook then failed on n1": func(v *nodestatus.VIPStatus) {
