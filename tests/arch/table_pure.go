@@ -20,6 +20,13 @@ var purePackages = []packageSpec{
 		},
 	},
 	{
+		path:        "internal/checktrial",
+		layer:       layerPure,
+		pure:        true,
+		peerImports: []string{"internal/nodestatus"},
+		purpose:     "whether the health checks of a configuration change would take down a group",
+	},
+	{
 		path:        "internal/eligibility",
 		layer:       layerPure,
 		pure:        true,
