@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"sync"
 	"time"
 
@@ -138,15 +139,23 @@ func (m *monitor) startAttempt(ctx context.Context, probe probe, scheduled bool)
 	case <-m.requested:
 	default:
 	}
+	// The run's time begins when no trial holds it up any longer.
+	hangTimer := time.NewTimer(math.MaxInt64)
 	a := attempt{
 		started:   time.Now(),
 		result:    make(chan error, 1),
-		hangTimer: time.After(m.timeout() + hangGracePeriod),
+		hangTimer: hangTimer.C,
 		scheduled: scheduled,
 		request:   m.c.latestRequest(),
 	}
 	m.attempt = a
 	m.c.runs.Go(func() {
+		unlock, err := m.c.commands.lock(ctx, m.spec.check, shared)
+		if err != nil {
+			return // the monitor has stopped
+		}
+		defer unlock()
+		hangTimer.Reset(m.timeout() + hangGracePeriod)
 		ctx, cancel := context.WithTimeout(ctx, m.timeout())
 		defer cancel()
 		a.result <- probe(ctx)
@@ -157,12 +166,17 @@ func (m *monitor) startAttempt(ctx context.Context, probe probe, scheduled bool)
 func (m *monitor) finishAttempt(err error) {
 	a := m.attempt
 	m.attempt = attempt{}
-	if errors.Is(err, errTimeout) || errors.Is(err, subprocess.ErrKilled) {
-		err = fmt.Errorf("%w (timeout %s)", err, m.timeout())
-	}
 	if !a.hung {
-		m.recordResult(a, err)
+		m.recordResult(a, withTimeout(err, m.timeout()))
 	}
+}
+
+// withTimeout adds the check's timeout to the error of a run that has exceeded it.
+func withTimeout(err error, timeout time.Duration) error {
+	if errors.Is(err, errTimeout) || errors.Is(err, subprocess.ErrKilled) {
+		return fmt.Errorf("%w (timeout %s)", err, timeout)
+	}
+	return err
 }
 
 // recordResult updates the state with a result of a, and logs and reports the state if necessary.

@@ -1,0 +1,153 @@
+package health
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/util/syncx"
+	"github.com/quorate/quorate/tests/testutil/must"
+)
+
+func scriptCheck(name string, argv ...string) fsm.Check {
+	return fsm.Check{
+		Name: name, Command: &fsm.CommandCheck{Argv: argv},
+		Interval: time.Second, Timeout: 800 * time.Millisecond, Rise: 1, Fall: 1,
+	}
+}
+
+func TestTrialHasTheEnvironmentOfTheCheck(t *testing.T) {
+	check := scriptCheck("app", "/bin/sh", "-c", `echo "$QUORATE_CHECK,$QUORATE_NODE,$QUORATE_GROUP"; exit 1`)
+	check.Timeout = time.Minute
+	got := New(Options{Node: "n1"}).Try(t.Context(), []Trial{{Check: check, Groups: "web db"}})[0]
+	if want := "app,n1,web db"; !got.Known || got.Failure.Output != want {
+		t.Errorf("Try() = %+v, want a failure with the output %q", got, want)
+	}
+}
+
+func TestTrialNamesItsTargetButNoSecret(t *testing.T) {
+	l := must.Get(net.Listen("tcp", "127.0.0.1:0"))(t)
+	must.Do(t, l.Close())
+	url := fmt.Sprintf("http://user:hunter2@%s/hunter2?token=hunter2", l.Addr())
+	check := fsm.Check{Name: "app", HTTP: &fsm.HTTPCheck{URL: url}, Timeout: time.Minute}
+	got := New(Options{}).Try(t.Context(), []Trial{{Check: check}})[0]
+	if text := got.Failure.String(); text == "" || strings.Contains(text, "hunter2") {
+		t.Errorf("Try() fails with %q, want an error without the secrets in the URL", text)
+	}
+	if want := netip.MustParseAddr("127.0.0.1"); got.Target != want {
+		t.Errorf("Try() has the target %v, want %v", got.Target, want)
+	}
+}
+
+// TestTrialDoesNotOverlapWithCheck uses a script that fails while another run holds its lock. Each run
+// takes most of the timeout, so a run whose wait counted towards it would fail too.
+func TestTrialDoesNotOverlapWithCheck(t *testing.T) {
+	for name, tried := range map[string]fsm.Check{
+		"same check":   scriptCheck("app", "/bin/sh", "-c", "exec /bin/locking"),
+		"same program": scriptCheck("renamed", "/bin/locking", "--new"),
+		"same script":  scriptCheck("renamed", "/bin/sh", "/bin/locking"),
+	} {
+		for _, delay := range []time.Duration{100 * time.Millisecond, 1450 * time.Millisecond, 1900 * time.Millisecond} {
+			t.Run(fmt.Sprint(name, " after ", delay), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					var isLocked atomic.Bool
+					script := func(ctx context.Context) error {
+						if isLocked.Swap(true) {
+							return errors.New("locked")
+						}
+						defer isLocked.Store(false)
+						syncx.Sleep(ctx, 700*time.Millisecond)
+						return ctx.Err()
+					}
+					doc := fsm.Document{Checks: []fsm.Check{scriptCheck("app", "/bin/locking")}}
+					h := start(t, doc, map[string]func(context.Context) error{"app": script, "renamed": script})
+					time.Sleep(delay)
+					for _, got := range h.Try(t.Context(), []Trial{{Check: tried}, {Check: tried}}) {
+						if got != (Result{Known: true}) {
+							t.Errorf("Try() = %+v, want a pass", got)
+						}
+					}
+					time.Sleep(5 * time.Second)
+					h.mu.Lock()
+					defer h.mu.Unlock()
+					if got := strings.Join(h.reported, "; "); got != "app true" {
+						t.Errorf("the configured check reported %q, want only a pass", got)
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestTrialTimeLimits(t *testing.T) {
+	const limit = 5 * time.Second
+	hang := func(ctx context.Context) error { <-ctx.Done(); return errTimeout }
+	stick := func(context.Context) error { time.Sleep(time.Minute); return nil }
+	for name, tc := range map[string]struct {
+		probe   func(context.Context) error
+		timeout time.Duration
+		want    string // the failure; empty for no result
+	}{
+		"exceeds its timeout":     {hang, time.Second, "timed out (timeout 1s)"},
+		"exceeds the limit":       {hang, time.Minute, ""},
+		"stuck after its timeout": {stick, time.Second, "timed out, and cannot be cancelled (timeout 1s)"},
+		"stuck after the limit":   {stick, time.Minute, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h := start(t, fsm.Document{}, map[string]func(context.Context) error{"app": tc.probe})
+				check := scriptCheck("app", "/bin/slow")
+				check.Timeout = tc.timeout
+				ctx, cancel := context.WithTimeout(t.Context(), limit)
+				defer cancel()
+				got := h.Try(ctx, []Trial{{Check: check}})[0]
+				if got.Known != (tc.want != "") || got.Failure.Text != tc.want {
+					t.Errorf("Try() = %+v, want the failure %q", got, tc.want)
+				}
+				if took := time.Since(h.started); took > limit+hangGracePeriod {
+					t.Errorf("Try() took %v, want at most %v", took, limit+hangGracePeriod)
+				}
+				if n := len(h.commands.locks); n != 0 {
+					t.Errorf("%d locks remain after Try(), want none", n)
+				}
+				time.Sleep(time.Minute) // lets a stuck run end
+			})
+		})
+	}
+}
+
+func TestTrialsAreLimited(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		slow := func(context.Context) error { time.Sleep(time.Second); return nil }
+		h := start(t, fsm.Document{}, map[string]func(context.Context) error{"": slow})
+		h.Try(t.Context(), slices.Repeat([]Trial{{Check: fsm.Check{Timeout: time.Minute}}}, 3*maxConcurrentTrials))
+		if took := time.Since(h.started); took != 3*time.Second {
+			t.Errorf("Try() of three times the concurrency limit took %v, want three rounds of 1s", took)
+		}
+	})
+}
+
+func TestCurrent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fail := func(context.Context) error { return errors.New("refused") }
+		doc := fsm.Document{Checks: []fsm.Check{scriptCheck("app", "/bin/check")}}
+		h := start(t, doc, map[string]func(context.Context) error{"app": fail})
+		if got := h.Current("app"); !got.Known || got.Failure.Text != "refused" {
+			t.Errorf("Current() of a failing check = %+v, want its failure", got)
+		}
+		h.Update(fsm.Document{})
+		synctest.Wait()
+		if got := h.Current("app"); got.Known {
+			t.Errorf("Current() of a removed check = %+v, want no result", got)
+		}
+	})
+}
