@@ -1,5 +1,15 @@
 package api
 
+import (
+	"errors"
+
+	"github.com/quorate/quorate/internal/util/slicesx"
+)
+
+// CodeWouldTakeDown is the KeyError.Code for a valid change that would take down a group that is up,
+// because its health checks or tracked interfaces fail. ApplyRequest.Force overrides it.
+const CodeWouldTakeDown = "would-take-down"
+
 // A KeyError is a reason for rejecting a cluster configuration that concerns one key.
 type KeyError struct {
 	Node string `json:"node,omitempty"` // the node that objects; empty if the key is invalid on any node
@@ -10,6 +20,15 @@ type KeyError struct {
 
 // Error returns the description.
 func (e KeyError) Error() string { return e.Text }
+
+// KeyErrorsWithCode returns the entries with the given code in an error that a Client has returned.
+func KeyErrorsWithCode(err error, code string) []KeyError {
+	rejected, ok := errors.AsType[*Error](err)
+	if !ok {
+		return nil
+	}
+	return slicesx.Filter(rejected.Keys, func(e KeyError) bool { return e.Code == code })
+}
 
 // maxKeyErrors limits the list in one response, which must stay below maxResponseSize.
 const maxKeyErrors = 10_000

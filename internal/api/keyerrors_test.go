@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"path/filepath"
 	"slices"
 	"testing"
@@ -44,5 +45,19 @@ func TestKeyErrorsReachClient(t *testing.T) {
 	want := []string{"vips.web.weight@", "vips.db@", "vips.db.addresses@", "vips.web.interface@n2"}
 	if !slices.Equal(got, want) {
 		t.Errorf("keys and nodes in the error of Apply() = %q, want %q", got, want)
+	}
+}
+
+func TestWouldTakeDownReachesClient(t *testing.T) {
+	outage := KeyError{Node: "n2", Key: "vips.web", Text: "web: check app fails on n2", Code: CodeWouldTakeDown}
+	response := httptest.NewRecorder()
+	refusal := errors.Join(outage, KeyError{Key: "vips.db", Text: "would-take-down"})
+	new(handler).writeResponse(response, 0, nil, fmt.Errorf("apply: %w", refusal))
+	if response.Code != http.StatusConflict {
+		t.Errorf("the status of a refused change = %d, want %d", response.Code, http.StatusConflict)
+	}
+	err := new(Client).decodeResponse(response.Result(), response.Body.Bytes(), new(Applied))
+	if got := KeyErrorsWithCode(err, "would-take-down"); !slices.Equal(got, []KeyError{outage}) {
+		t.Errorf("KeyErrorsWithCode() = %+v, want only %+v", got, outage)
 	}
 }

@@ -36,7 +36,7 @@ var internalPackages = []packageSpec{
 		peerImports: []string{"internal/agent", "internal/agent/core", "internal/api", "internal/config",
 			"internal/config/installed", "internal/doctor", "internal/doctor/collect", "internal/keepalived",
 			"internal/cluster", "internal/announce/vrrpspeaker", "internal/doctor/drill", "internal/doctor/diagnose",
-			"internal/doctor/standby",
+			"internal/doctor/standby", "internal/health",
 			"internal/preflight", "internal/forecast", "internal/host/stale"},
 		purpose: "the operator commands that a node accepts on behalf of the cluster",
 	},

@@ -1,0 +1,164 @@
+package admin
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
+
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/api"
+	"github.com/quorate/quorate/internal/checktrial"
+	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/internal/health"
+	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/protocol"
+	"github.com/quorate/quorate/tests/testutil/must"
+)
+
+// failingChecks is a CheckRunner on which every health check fails with the given text.
+type failingChecks string
+
+func (f failingChecks) Current(string) health.Result {
+	return health.Result{Known: true, Failure: nodestatus.Failure{Text: string(f)}}
+}
+
+func (f failingChecks) Try(_ context.Context, trials []health.Trial) []health.Result {
+	return slices.Repeat([]health.Result{f.Current("")}, len(trials))
+}
+
+// changeOfChecks returns a change of the health check of each of n groups, which n1 serves.
+func changeOfChecks(n int, argument string) (before, after *fsm.Document, st nodestatus.Status) {
+	before, after = &fsm.Document{}, &fsm.Document{}
+	for _, name := range []string{"n1", "n2"} {
+		st.Members = append(st.Members, nodestatus.MemberStatus{Name: name, Instance: name, Role: "member", Alive: true})
+	}
+	for i := range n {
+		name := fmt.Sprint("g", i)
+		before.Groups = append(before.Groups, fsm.Group{Name: name, Checks: []string{name}, WhenAllFail: fsm.AllFailRelease})
+		before.Checks = append(before.Checks, fsm.Check{Name: name, Process: "app"})
+		after.Checks = append(after.Checks, fsm.Check{Name: name, Command: &fsm.CommandCheck{Argv: []string{"/c", argument}}})
+		st.VIPs = append(st.VIPs, nodestatus.VIPStatus{Name: name, Owner: "n1", Open: true})
+	}
+	after.Groups = before.Groups
+	return before, after, st
+}
+
+func answerWith(checks CheckRunner) trialFunc {
+	return func(ctx context.Context, _ string, req trialRequest) ([]checktrial.Result, error) {
+		return answerQueries(ctx, req.Queries, nodestatus.Status{}, checks, nil), nil
+	}
+}
+
+func TestTryChecksRefuses(t *testing.T) {
+	before, after, st := changeOfChecks(1, "")
+	_, err := tryChecks(t.Context(), before, after, st, answerWith(failingChecks("exit status 1")))
+	want := "nothing was changed, because the change would take down g0:\n" +
+		"g0: check g0 fails on n1: exit status 1\n" +
+		"g0: check g0 fails on n2: exit status 1"
+	if err == nil || err.Error() != want {
+		t.Fatalf("tryChecks() = %v, want:\n%s", err, want)
+	}
+	if e, _ := errors.AsType[api.KeyError](err); e.Code != api.CodeWouldTakeDown || e.Key != "vips.g0" || e.Node != "n1" {
+		t.Errorf("tryChecks() wraps %#v, want the code %s for vips.g0 on n1", e, api.CodeWouldTakeDown)
+	}
+}
+
+func TestTryChecksGivesUpOnSilentNode(t *testing.T) {
+	for timeLeft, want := range map[time.Duration]time.Duration{
+		api.AdminTimeout: maxTrialTime,
+		3 * time.Second:  3*time.Second - commitReserve,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), timeLeft)
+			defer cancel()
+			before, after, st := changeOfChecks(1, "")
+			start := time.Now()
+			warnings, err := tryChecks(ctx, before, after, st,
+				func(ctx context.Context, instance string, req trialRequest) ([]checktrial.Result, error) {
+					if instance == "n1" {
+						return answerWith(failingChecks("exit status 1"))(ctx, instance, req)
+					}
+					<-ctx.Done()
+					return nil, ctx.Err()
+				})
+			if err != nil || !strings.Contains(strings.Join(warnings, "\n"), "n2: no result") {
+				t.Errorf("tryChecks() with n2 silent = %q, %v, want a warning about n2", warnings, err)
+			}
+			if took := time.Since(start); took != want {
+				t.Errorf("tryChecks() with %v left took %v, want %v", timeLeft, took, want)
+			}
+		})
+	}
+}
+
+func TestTryChecksOfManyGroups(t *testing.T) {
+	// JSON needs six bytes for each of these characters.
+	checks := failingChecks(strings.Repeat("<", 520))
+	before, after, st := changeOfChecks(config.MaxGroups, strings.Repeat("x", 500))
+	_, err := tryChecks(t.Context(), before, after, st,
+		func(ctx context.Context, instance string, req trialRequest) ([]checktrial.Result, error) {
+			results, err := answerWith(checks)(ctx, instance, req)
+			for _, body := range []any{doctorCall{Trial: &req}, doctorReply{Trial: results}} {
+				if b, _ := json.Marshal(body); len(b) > protocol.MaxRPCBodySize {
+					t.Errorf("the %T has %d bytes, want at most %d", body, len(b), protocol.MaxRPCBodySize)
+				}
+			}
+			return results, err
+		})
+	if err == nil {
+		t.Fatal("tryChecks() = nil although all health checks fail, want an error")
+	}
+	if lines := strings.Count(err.Error(), "\n"); lines != maxOutageLines+1 {
+		t.Errorf("the error of tryChecks() lists %d lines, want %d failures and a count of the rest", lines, maxOutageLines)
+	}
+}
+
+func TestOwnerOnlyCheckIsNotTriedWhileServiceStarts(t *testing.T) {
+	st := nodestatus.Status{VIPs: []nodestatus.VIPStatus{
+		{Name: "running", Held: true},
+		{Name: "in hook", Held: true, PendingHook: "active"},
+		{Name: "in start period", Held: true, ProblemCode: nodestatus.CodeStartPeriod},
+		{Name: "moved away"},
+	}}
+	var queries []checktrial.Query
+	for _, v := range slices.Backward(st.VIPs) {
+		queries = append(queries, checktrial.Query{Run: &fsm.Check{}, ServiceOf: v.Name})
+	}
+	got := answerQueries(t.Context(), queries, st, failingChecks("refused"), nil)
+	want := []checktrial.Result{{}, {}, {}, {Known: true, Failure: "refused"}}
+	if diff := cmp.Diff(want, got, cmpopts.EquateComparable(netip.Addr{})); diff != "" {
+		t.Errorf("answerQueries() differs (-want +got):\n%s", diff)
+	}
+}
+
+func TestWitnessAndShadowRunNoTrial(t *testing.T) {
+	request := must.Get(json.Marshal(doctorCall{Trial: &trialRequest{Limit: time.Second}}))(t)
+	for name, n := range map[string]*Node{
+		"witness": {Config: &config.Config{Role: fsm.Witness}},
+		"shadow":  {Config: &config.Config{Role: fsm.Member}, Shadow: true},
+	} {
+		if _, err := (PeerHandler{NewDrills(n)}).Doctor(t.Context(), fsm.InstanceID{}, request); err == nil {
+			t.Errorf("Doctor() with a trial on a %s node = nil, want an error", name)
+		}
+	}
+}
+
+// TestTrialIsNoProbeRequest checks that an older release, which ignores the trial, starts no probe for it.
+func TestTrialIsNoProbeRequest(t *testing.T) {
+	var older doctor.Request
+	must.Do(t, json.Unmarshal(must.Get(json.Marshal(doctorCall{Trial: &trialRequest{}}))(t), &older))
+	if err := older.Validate(); err == nil {
+		t.Error("Validate() of a trial that was decoded as a probe request = nil, want an error")
+	}
+}
