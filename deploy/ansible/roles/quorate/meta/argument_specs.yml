@@ -24,6 +24,10 @@ argument_specs:
         description: All hosts of the cluster. The default is the inventory group quorate.
         type: list
         elements: str
+      quorate_apply_yes:
+        description: Apply the configuration even if a failing health check would take down a group that is up.
+        type: bool
+        default: false
   rolling:
     short_description: Drain, upgrade and restart a node
     options: *options
