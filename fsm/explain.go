@@ -168,7 +168,7 @@ func (x *explainer) describeNext() []string {
 	if text := x.describeTransition(); text != "" {
 		return []string{text}
 	}
-	out := x.describeReturn(x.unit)
+	out := x.describeReturn(x.unit, x.group)
 	reason := x.exclusionReason(x.group, x.owner(x.group))
 	out.addIf(reason != 0, "the group should move (%s), but stays until another node is eligible: %s",
 		reason, reasonDescriptions[reason])

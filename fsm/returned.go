@@ -1,6 +1,11 @@
 package fsm
 
-import "slices"
+import (
+	"maps"
+	"slices"
+
+	"github.com/quorate/quorate/internal/util/slicesx"
+)
 
 // This file has the rules for a group that has returned to its previous owner, because its service
 // failed to stop there (ReasonStopFailed). Whatever caused the move still holds, so without these rules
@@ -16,22 +21,61 @@ func (r Reason) SuspendsPreemption() bool { return r == ReasonMove || r == Reaso
 // A waiver lists the operator's choices that would keep a group from a node, but do not apply.
 type waiver struct{ drain, zeroPriority bool }
 
-// KeptGroups returns the groups that have returned to a node on which the operator does not want them,
-// and stay there. The value is ReasonDrain for a drained node, and ReasonConfigChanged for priority 0.
+// KeptGroups returns the groups that stay on a node on which the operator does not want them, because they or
+// one that they must be together with has returned there. The value is ReasonDrain for a drained node, which
+// only the returned groups have, and ReasonConfigChanged for priority 0.
 func (s *State) KeptGroups() map[string]Reason {
 	kept := map[string]Reason{}
-	for i := range s.Document.Groups {
-		g := &s.Document.Groups[i]
-		a := s.Assignments[g.Name]
-		switch {
-		case a.Reason != ReasonStopFailed:
-		case s.wasDrainedSince(a):
-			kept[g.Name] = ReasonDrain
-		case s.wasExcludedSince(a, g):
-			kept[g.Name] = ReasonConfigChanged
+	if !s.hasReturns() {
+		return kept
+	}
+	for _, set := range s.Document.AffinitySets() {
+		returns := s.latestReturns(set)
+		for _, g := range set {
+			a := s.Assignments[g.Name]
+			switch latest, ok := returns[a.Owner]; {
+			case !ok:
+			case a.Reason == ReasonStopFailed && s.wasDrainedSince(latest):
+				kept[g.Name] = ReasonDrain
+			case s.wasExcludedSince(latest, g):
+				kept[g.Name] = ReasonConfigChanged
+			}
 		}
 	}
 	return kept
+}
+
+func (s *State) hasReturns() bool {
+	for _, a := range s.Assignments {
+		if a.Reason == ReasonStopFailed {
+			return true
+		}
+	}
+	return false
+}
+
+// latestReturns returns, for each node to which some of the groups have returned, the latest of those assignments.
+func (s *State) latestReturns(groups []*Group) map[InstanceID]Assignment {
+	latest := map[InstanceID]Assignment{}
+	for _, g := range groups {
+		if a := s.Assignments[g.Name]; a.Reason == ReasonStopFailed && a.Epoch > latest[a.Owner].Epoch {
+			latest[a.Owner] = a
+		}
+	}
+	return latest
+}
+
+// RenewDrain returns the assignments after which Place retries to move the groups that a drained node has kept.
+// Another Drain changes nothing, so each group is assigned to the node again, which ends its exemption. The node
+// keeps serving under the new epoch.
+func (s *State) RenewDrain(node InstanceID) (assigns []Assign) {
+	kept := s.KeptGroups()
+	for _, group := range slices.Sorted(maps.Keys(kept)) {
+		if a := s.Assignments[group]; kept[group] == ReasonDrain && a.Owner == node {
+			assigns = append(assigns, Assign{Group: group, Owner: node, Seen: a.Epoch, Reason: ReasonDrain})
+		}
+	}
+	return assigns
 }
 
 // wasDrainedSince reports whether the owner of a has been drained ever since that assignment. A later
@@ -58,32 +102,25 @@ func (s *State) wasExcludedSince(a Assignment, g *Group) bool {
 // findReturned fills in p.waivers and p.heldApart for every set of groups that must be together and
 // contains a returned group.
 func (p *plan) findReturned(sets [][]int) {
+	if !p.state.hasReturns() {
+		return
+	}
+	p.waivers, p.heldApart = map[groupOnNode]waiver{}, map[int]bool{}
 	for _, set := range sets {
-		node := noNode
-		for _, g := range set {
-			if !p.hasReturned(g) || p.owner(g) == node {
-				continue
+		returns := p.state.latestReturns(slicesx.Map(set, func(g int) *Group { return &p.groups[g] }))
+		if len(returns) > 1 { // whichever group followed the other would have to return again
+			p.heldApart[set[0]] = true
+		}
+		for id, latest := range returns {
+			if n, isMember := p.nodeIndex[id]; isMember {
+				p.addWaivers(set, n, latest)
 			}
-			if p.waivers == nil {
-				p.waivers, p.heldApart = map[groupOnNode]waiver{}, map[int]bool{}
-			}
-			if node != noNode { // whichever group followed the other would have to return again
-				p.heldApart[set[0]] = true
-			}
-			node = p.owner(g)
-			p.addWaivers(set, node)
 		}
 	}
 }
 
-// addWaivers lets the groups in set stay on node n, or follow the ones that have returned there.
-func (p *plan) addWaivers(set []int, n int) {
-	var latest Assignment
-	for _, g := range set {
-		if a := p.assignment(g); p.hasReturned(g) && p.owner(g) == n && a.Epoch > latest.Epoch {
-			latest = a
-		}
-	}
+// addWaivers lets the groups in set stay on node n, or follow the one that the assignment latest has returned there.
+func (p *plan) addWaivers(set []int, n int, latest Assignment) {
 	wasDrained := p.state.wasDrainedSince(latest)
 	for _, g := range set {
 		wasExcluded := p.state.wasExcludedSince(latest, &p.groups[g])
@@ -96,28 +133,21 @@ func (p *plan) addWaivers(set []int, n int) {
 	}
 }
 
-// hasReturned reports whether the group is on its owner because its service failed to stop there.
-func (p *plan) hasReturned(group int) bool {
-	return p.owner(group) != noNode && p.assignment(group).Reason == ReasonStopFailed
-}
-
 // findReturnedMember returns a group of u that has returned to the node on which u is planned.
 func (p *plan) findReturnedMember(u *unit) (group int, ok bool) {
-	i := slices.IndexFunc(u.members, func(g int) bool { return p.hasReturned(g) && p.owner(g) == u.node })
-	if i < 0 {
-		return 0, false
-	}
-	return u.members[i], true
+	return slicesx.Find(u.members, func(g int) bool {
+		return p.assignment(g).Reason == ReasonStopFailed && p.owner(g) == u.node && u.node != noNode
+	})
 }
 
-// describeReturn says why the groups of u are back on their node, or returns nothing if they are not.
-func (p *plan) describeReturn(u *unit) (out notes) {
+// describeReturn describes why a group of u is back on its node. It returns nothing if none of them has returned.
+func (p *plan) describeReturn(u *unit, group int) (out notes) {
 	g, ok := p.findReturnedMember(u)
 	if !ok {
 		return nil
 	}
 	node := p.nodes[u.node].Name
-	w := p.waivers[groupOnNode{g, u.node}]
+	w := p.waivers[groupOnNode{group, u.node}]
 	out.addIf(true, "%s has returned to %s, because its service failed to stop there (`quorate events` has the "+
 		"hook's error); preemption is off until the next move or failover", p.groups[g].Name, node)
 	out.addIf(w.drain, "the group stays although %s is drained, until you run `quorate drain %[1]s` again", node)

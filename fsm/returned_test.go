@@ -76,7 +76,7 @@ func TestPreferencesDoNotMoveReturnedGroup(t *testing.T) {
 	}
 }
 
-// A partner follows the returned group to a drained node, but not to one where it has never been allowed.
+// A partner follows the returned group despite a drain, but despite priority 0 only if that made it leave.
 func TestPartnerOfReturnedGroup(t *testing.T) {
 	web, db := group("web", "10.0.0.1/24"), group("db", "10.0.0.2/24")
 	web.Together = []string{"db"}
@@ -85,6 +85,9 @@ func TestPartnerOfReturnedGroup(t *testing.T) {
 	sc.on("db=n1", ReasonStopFailed).want("web=n1:together")
 
 	sc.setPriorities(map[string]uint8{"n1": 0})
+	sc.on("web=n2", ReasonConfigChanged).on("db=n1", ReasonStopFailed).want("web=n1:together")
+	sc.wantKept(map[string]Reason{"db": ReasonDrain, "web": ReasonConfigChanged})
+
 	sc.on("web=n2", ReasonLost).on("db=n1", ReasonStopFailed).want("")
 	e, err := ExplainMoves(sc.s, sc.v, "db", nil)
 	want := []string{
@@ -115,10 +118,10 @@ func TestReturnsComeToRest(t *testing.T) {
 			}
 		}
 		// Groups that share a link-local address cannot be split. The old owner ends their loop by not asking.
-		isPulledByForce := func(s *State, a Assign) bool {
+		followsReturn := func(s *State, a Assign) bool {
 			return slices.ContainsFunc(s.Document.AffinitySetOf(a.Group), func(g *Group) bool {
 				other := s.Assignments[g.Name]
-				return a.Reason == ReasonAffinity && other.Owner == a.Owner && !other.Reason.IsUnforced()
+				return a.Reason == ReasonAffinity && other.Owner == a.Owner && other.Reason == ReasonStopFailed
 			})
 		}
 		for round := 0; ; round++ {
@@ -135,7 +138,7 @@ func TestReturnsComeToRest(t *testing.T) {
 			}
 			for _, a := range moves {
 				was := before.Assignments[a.Group]
-				if a.Reason.IsUnforced() && failing[was.Owner][a.Group] && !(was.Reason == ReasonStopFailed && isPulledByForce(s, a)) {
+				if a.Reason.IsUnforced() && failing[was.Owner][a.Group] && !(was.Reason == ReasonStopFailed && followsReturn(s, a)) {
 					back := Assign{Group: a.Group, Owner: was.Owner, Seen: s.Assignments[a.Group].Epoch, Reason: ReasonStopFailed}
 					s = commit(t, s, v, back)
 				}

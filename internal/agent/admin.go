@@ -63,17 +63,7 @@ func (a *Agent) forgetLossOfReplica(ctx context.Context, group, replica string, 
 // the change is committed. The node's groups move as soon as other nodes can take them; use Status
 // to follow the progress.
 func (a *Agent) Drain(ctx context.Context, node string, drained bool, by string) error {
-	err := a.runCommand(ctx, func() (fsm.Command, error) { return a.cluster.Controller.Drain(node, drained, by) })
-	if err != nil || !drained {
-		return err
-	}
-	cmds, err := query(ctx, a, func() []fsm.Command { return a.cluster.Controller.RenewDrain(node) })
-	for _, cmd := range cmds {
-		if err := a.Commit(ctx, cmd); err != nil && !errors.Is(err, fsm.ErrStale) { // stale if it has moved
-			return fmt.Errorf("try again to move group %s: %w", cmd.Assign.Group, err)
-		}
-	}
-	return err
+	return a.runCommand(ctx, func() (fsm.Command, error) { return a.cluster.Controller.Drain(node, drained, by) })
 }
 
 // SetVotePriority sets a member's vote priority, and returns once the change is committed.

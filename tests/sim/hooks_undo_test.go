@@ -46,7 +46,7 @@ func (c *hookCluster) wantOwners(want ...*host) {
 		}
 	}
 	if later := c.history()[events:]; len(later) > 0 {
-		c.fail("the cluster has not come to rest after 15 s, and goes on with %q", later)
+		c.fail("the cluster has not come to rest after 15 s, and continues with %q", later)
 	}
 }
 
@@ -132,6 +132,60 @@ func TestFailoverProceedsAfterFailedStop(t *testing.T) {
 	}
 }
 
+// A slow failure of the stop hook makes the node run its health check again, which tells a busy service from one
+// that hangs. A health check that goes through the VIP fails on the target too.
+func TestHealthCheckDecidesAfterSlowFailedStop(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		here, there core.RunOutcome
+		owner       int
+	}{
+		"it passes":              {core.RunPassed, core.RunPassed, 0},
+		"it fails":               {core.RunFailed, core.RunPassed, 1},
+		"it fails on both nodes": {core.RunFailed, core.RunFailed, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newHookCluster(t)
+			report := func(h *host, run core.RunOutcome, request uint64) {
+				h.post(core.CheckResult{Check: serviceCheck, Pass: true, LastRun: run, Request: request})
+			}
+			c.onRunCheck = func(h *host, run core.RunCheck) {
+				if h == c.n1 && c.count("n1 backup times out") > 0 {
+					c.after(testLease, func() { report(h, tt.here, run.Gen) })
+				}
+			}
+			c.behaviors["n1 backup"] = hookBehavior{result: hookHangs}
+			report(c.n1, core.RunFailed, 0) // a failure that is over does not count
+			c.move("web", c.n2)
+			c.runUntil("n1 backup begins")
+			report(c.n1, core.RunPassed, 0)
+			report(c.n2, tt.there, 0)
+			c.wantOwners(c.hosts[tt.owner])
+			c.wantDuration("the outage", c.lastOutage(), testHookTimeout+testLease+slowHookTime)
+		})
+	}
+}
+
+// The stop of the target's daemon is no failover away from the old owner, also in a second attempt.
+func TestFollowerReturnsAgainIfTargetStops(t *testing.T) {
+	t.Parallel()
+	c := newHookCluster(t, withPartner)
+	c.services.behave = func(h *host, run core.RunHook) hookBehavior {
+		if h == c.n1 && run.Group == "db" && run.Hook.IsStop() {
+			return hookBehavior{2 * slowHookTime, hookFails}
+		}
+		return hookBehavior{}
+	}
+	c.move("web", c.n2)
+	c.wantOwners(c.n1, c.n1)
+	c.changeEveryGroup(func(g *fsm.Group) { g.Priority = map[string]uint8{"n3": 200} })
+	c.Run(time.Second)
+	c.move("web", c.n2)
+	c.Run(slowHookTime)
+	c.n2.post(core.Stop{})
+	c.wantOwners(c.n1, c.n1)
+}
+
 // The target has stopped waiting for an old owner that was cut off, and may have newer data by the time that the
 // hook fails there.
 func TestNoReturnAfterStartElsewhere(t *testing.T) {
@@ -169,8 +223,8 @@ func TestReturnSurvivesLossOfLeaderOrTarget(t *testing.T) {
 func TestDrainAfterReturnTriesAgain(t *testing.T) {
 	t.Parallel()
 	renewDrain := func(c *hookCluster) {
-		for _, cmd := range c.n3.agent.Core().Controller.RenewDrain("n1") {
-			c.submitCommand(cmd)
+		for _, a := range c.state(c.n3).RenewDrain(c.n1.node.ID) {
+			c.submitCommand(fsm.Command{Assign: &a})
 		}
 	}
 	for name, tt := range map[string]struct{ first, second func(*hookCluster) }{

@@ -42,6 +42,10 @@ func (gs *Groups) onHealthCheckResult(ev core.CheckResult) {
 	if changed {
 		gs.MarkAllGroupsDirty() // now, because onCheckRun can make the leader read the reports
 	}
+	for _, g := range gs.awaitingRun {
+		g.MarkDirty()
+	}
+	clear(gs.awaitingRun)
 	if hasNews := gs.comparison.onCheckRun(prev, ev); hasNews {
 		gs.shared.RenewSoon()
 		gs.leader.Decide()

@@ -62,6 +62,9 @@ func (g *group) stopHookResult() (_ fsm.NodeHookResult, known bool) {
 		r.Error = failure.Err
 		return r, true
 	}
+	if g.service.Target() == core.HookActive && !g.service.Has(core.HookActive) && g.service.Has(core.HookBeforeActive) {
+		r.Hook = string(core.HookBeforeActive) // the history must name a hook that has run
+	}
 	succeeded := g.service.HasFinished(g.service.Target()) && g.service.Failure().Hook == ""
 	return r, succeeded && !g.lifecycle.deleted
 }

@@ -156,12 +156,8 @@ func (s *ownerCheckSet) updateStartPeriods(defs []*fsm.Check) {
 // failure of an unowned service is already on record in the backoff.
 func (s *ownerCheckSet) hasFailed(def *fsm.Check) bool {
 	r, known := s.groups.healthChecks.results[def.Name]
-	return known && !r.Pass && s.isPastStartPeriod(def) && !s.unowned.isRunning()
-}
-
-func (s *ownerCheckSet) isPastStartPeriod(def *fsm.Check) bool {
 	p, started := s.startPeriods[def.Name]
-	return started && s.shared.Now >= p.end
+	return started && known && !r.Pass && s.shared.Now >= p.end && !s.unowned.isRunning()
 }
 
 // onFailing describes a failure of the service, of which def is the evidence. A failure that

@@ -18,22 +18,23 @@ type returnRequest struct {
 	*groupEnv
 	service     *service.Machine
 	eligibility *groupEligibility
-	ownerChecks *ownerCheckSet
 	backoff     *serviceBackoff
 
-	applied    fsm.Assignment  // the group's assignment as of the last call of onAssigned
-	wasFailing bool            // hasFailedRun, as of the last moment at which this node served the group
-	failure    service.Failure // the cause of the latest request; zero once a planned stop has succeeded
+	applied fsm.Assignment  // the group's assignment as of the last call of onAssigned
+	failure service.Failure // the cause of the latest request; zero once a planned stop has succeeded
 
 	move unforcedMove
 }
 
 // An unforcedMove is a move away from this node that can still be undone. It is zero if there is none.
 type unforcedMove struct {
-	epoch uint64
+	epoch    uint64
+	leftAt   election.Instant
+	failedAt election.Instant // when the stop hook failed; zero until then
+	checkGen uint64           // of the core.RunCheck effects that followed the failure
 	// isPulled means that the group had returned before, and now follows others that are together with it.
 	isPulled bool
-	until    election.Instant // when the request expires; zero until the stop hook has failed
+	until    election.Instant // when the request expires; zero until it is made
 	term     uint64           // the term of the leader for which until was set
 }
 
@@ -62,17 +63,13 @@ func (r *returnRequest) onAssigned(isReplayed bool) {
 	}
 	if left.Reason.IsUnforced() && !isReplayed && r.hasBeforeActive() {
 		r.move.epoch = left.Epoch
+		r.move.leftAt = r.shared.Now
 		r.move.isPulled = before.Reason == fsm.ReasonStopFailed && left.Reason == fsm.ReasonAffinity
 	}
 }
 
 // update makes, extends or withdraws the request.
 func (r *returnRequest) update() {
-	if r.lifecycle.phase == preparing {
-		r.wasFailing = false
-	} else if r.lifecycle.phase == active && r.hasBeforeActive() {
-		r.wasFailing = r.hasFailedRun()
-	}
 	if r.move.epoch == 0 {
 		return
 	}
@@ -81,9 +78,25 @@ func (r *returnRequest) update() {
 		r.move, r.failure = unforcedMove{}, service.Failure{}
 	case r.isOwner() && r.lifecycle.isOpen():
 		r.move = unforcedMove{}
-	case !phase.HasFailedToStop():
-	case !r.isUndoable():
+	case phase.HasFailedToStop():
+		r.updateAfterFailure()
+	}
+}
+
+func (r *returnRequest) updateAfterFailure() {
+	if reason := r.whyNotUndone(); reason != "" {
+		r.LogForGroup(core.Warn, "the service failed to stop, but the move is not undone", "reason", reason)
 		r.move = unforcedMove{}
+		return
+	}
+	if r.move.failedAt == 0 {
+		r.move.failedAt = r.shared.Now
+		r.requestRuns()
+	}
+	switch limit := r.awaitedRunsLimit(); {
+	case r.move.until == 0 && r.shared.Now < limit:
+		r.groups.awaitingRun[r.name] = r.groupEnv
+		r.WakeAt(limit)
 	case r.move.until == 0:
 		r.failure = r.service.Failure()
 		r.LogForGroup(core.Warn, "the service failed to stop; undoing the move", "hook", string(r.failure.Hook))
@@ -92,11 +105,36 @@ func (r *returnRequest) update() {
 		r.groups.leader.DecideSoon()
 	case r.move.term != r.shared.Leader.Term:
 		r.restartTimer()
-	case r.shared.Now >= r.move.until:
-		r.LogForGroup(core.Warn, "the group has not come back in time; other nodes may now start its service")
-		r.move = unforcedMove{}
 	}
 	r.WakeAt(r.move.until)
+}
+
+// couldHaveHung reports whether the stop hook may have failed because the service hangs, in which case the health
+// check def would fail too. A hook that fails within the health check's timeout has got its answer.
+func (r *returnRequest) couldHaveHung(def *fsm.Check) bool {
+	hasRuns := r.groups.healthChecks.results[def.Name].LastRun != 0
+	return def.Weight == 0 && hasRuns && r.move.failedAt.Sub(r.move.leftAt) >= def.Timeout
+}
+
+// requestRuns runs the health checks that would reveal a service that has begun to hang since their last run.
+func (r *returnRequest) requestRuns() {
+	r.move.checkGen = r.shared.NextGen()
+	for _, def := range r.comparableChecks() {
+		if r.couldHaveHung(def) {
+			r.shared.Emit(core.RunCheck{Check: def.Name, Gen: r.move.checkGen})
+		}
+	}
+}
+
+// awaitedRunsLimit returns until when to wait for the results of requestRuns, or zero if they have all arrived.
+// A run that was in progress has to end first.
+func (r *returnRequest) awaitedRunsLimit() (limit election.Instant) {
+	for _, def := range r.comparableChecks() {
+		if r.couldHaveHung(def) && r.groups.healthChecks.results[def.Name].Request < r.move.checkGen {
+			limit = max(limit, r.move.failedAt.Add(2*def.Timeout))
+		}
+	}
+	return limit
 }
 
 func (r *returnRequest) restartTimer() {
@@ -116,28 +154,44 @@ func (r *returnRequest) blocksStartElsewhere() bool {
 // isRequested reports whether this node asks the leader for the group.
 func (r *returnRequest) isRequested() bool { return r.move.until != 0 && !r.isOwner() }
 
-// isUndoable reports whether the group is still better off on this node than on its new owner.
-func (r *returnRequest) isUndoable() bool {
+// whyNotUndone returns why the move must proceed like a failover, or "" if the group should return.
+func (r *returnRequest) whyNotUndone() string {
 	s := r.shared
 	switch {
-	case s.Stopping, r.lifecycle.deleted, !r.hasBeforeActive(), s.UnableReason(s.Now, s.Self.ID) != "":
-		return false
+	case s.Stopping:
+		return "the daemon is stopping"
+	case r.lifecycle.deleted, !r.hasBeforeActive():
+		return "the group or its before_active hook has been removed"
 	case !s.Leader.Self && !s.Peer(s.Leader.ID).Health.ReturnsGroups: // waiting would only prolong the outage
-		return false
-	case r.wasFailing, r.hasFailedRun(): // a service that hangs also fails to stop
-		return false
+		return "the leader runs an older version"
+	case s.UnableReason(s.Now, s.Self.ID) != "", r.eligibility.isRuledOutAsOwner():
+		return "this node is ineligible"
+	case r.hasFailedRun():
+		return "the latest run of a health check has failed, so the service may hang"
+	case r.hasStartedElsewhere():
+		return "another node has started the service"
+	case r.followsFailover():
+		return "a group that must be together with this one cannot come back"
+	case s.IsDue(r.move.until) && r.move.term == s.Leader.Term:
+		return "the group has not come back in time"
 	}
-	return !r.eligibility.isRuledOutAsOwner() && !r.hasStartedElsewhere() && !r.followsFailover()
+	return ""
 }
 
-// hasFailedRun reports whether the latest run of one of the group's health checks without a weight has failed.
+// hasFailedRun reports whether the latest run of a health check without a weight has failed here, but not on the new
+// owner. A health check that goes through the VIP fails on both, and says nothing about the service.
 func (r *returnRequest) hasFailedRun() bool {
-	checks := &r.groups.healthChecks
-	return slices.ContainsFunc(r.def.Checks, func(name string) bool {
-		def := checks.defs[name]
-		counts := def != nil && def.Weight == 0 && (!def.OwnerOnly || r.ownerChecks.isPastStartPeriod(def))
-		return counts && checks.results[name].LastRun.IsFailure()
-	})
+	var failsThere election.CheckSet
+	if report, ok := r.peerOwnerReport(); ok {
+		failsThere = report.Checks.Subject
+	}
+	for check, def := range r.comparableChecks() {
+		hasFailed := def.Weight == 0 && r.groups.healthChecks.results[def.Name].LastRun.IsFailure()
+		if hasFailed && !failsThere.Contains(check) && !r.isOwner() {
+			return true
+		}
+	}
+	return false
 }
 
 // hasStartedElsewhere reports whether another node has begun to start the service since the move, as it does
@@ -161,7 +215,9 @@ func (r *returnRequest) followsFailover() bool {
 		}
 		worksThere := !eligibility.Of(r.shared.Peer(owner).Groups[other.name].Unfit).Disqualifies()
 		failsHere := r.groups.table.byName[other.name].eligibility.isRuledOutAsOwner()
-		return worksThere && failsHere || r.move.isPulled && !a.Reason.IsUnforced()
+		e, isKnown := r.shared.State.OwnerChange(other.name, a.Epoch)
+		wasForcedAway := isKnown && e.From == r.shared.Self.ID && !a.Reason.IsUnforced()
+		return worksThere && failsHere || r.move.isPulled && (wasForcedAway || a.Reason == fsm.ReasonStopFailed)
 	})
 }
 
