@@ -29,7 +29,7 @@ const (
 	maxTrialTime = 5 * time.Second
 	// commitReserve is the part of the request's time limit that a trial leaves for the commit.
 	commitReserve = 2 * time.Second
-	// trialReplyTime is how much earlier a node stops its trials, so that its other results arrive in time.
+	// trialReplyTime is how much earlier a node stops waiting for its trials, so that its other results arrive in time.
 	trialReplyTime = 500 * time.Millisecond
 
 	// These limits keep a request and its reply within protocol.MaxRPCBodySize. Further queries have no
@@ -166,7 +166,7 @@ func answerQueries(
 		switch {
 		case q.ServiceOf != "" && !hasStarted[q.ServiceOf]:
 		case q.Run != nil:
-			trials = append(trials, health.Trial{Check: *q.Run, Groups: q.Groups})
+			trials = append(trials, health.Trial{Check: *q.Run, Groups: q.Groups, Replaces: q.Replaces})
 			positions = append(positions, i)
 		case q.Configured != "":
 			results[i] = toTrialResult(checks.Current(q.Configured))

@@ -13,6 +13,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 // A Query asks a node for one result. Exactly one of Run, Configured and Interface is set. Queries
@@ -25,6 +26,9 @@ type Query struct {
 	Interface  string `json:"interface,omitempty"` // a tracked interface
 	// Groups is the value of QUORATE_GROUP for a command in Run.
 	Groups string `json:"groups,omitempty"`
+	// Replaces names the commands that the change removes from the group, for a command in Run. One of them
+	// may be the same script under another name.
+	Replaces []string `json:"replaces,omitempty"`
 	// ServiceOf names the group of an owner-only health check. The query has no result while the
 	// service of that group is starting.
 	ServiceOf string `json:"service_of,omitempty"`
@@ -66,7 +70,7 @@ type group struct {
 // eligible for a group.
 type condition struct {
 	subject string     // such as "check nginx"
-	check   *fsm.Check // nil for an interface
+	check   *fsm.Check // nil for an interface, and for the state of a health check before the change
 	query   Query
 	// isNew is true if the change is to blame for a failure: the condition is new to the group, is
 	// harder to pass than before, or could not take the group down before.
@@ -190,7 +194,8 @@ func conditionsOf(g *fsm.Group, old, next index) (all []condition) {
 			continue
 		}
 		previous := old.checks[name]
-		isSame := previous != nil && testsTheSame(*previous, *check) && old.users[name] == next.users[name]
+		hasOtherService := check.OwnerOnly && old.users[name] != next.users[name]
+		isSame := previous != nil && testsTheSame(*previous, *check) && !hasOtherService
 		wasRequired := isSame && previous.Weight == 0 && slices.Contains(was.Checks, name)
 		c := condition{
 			subject: "check " + name,
@@ -200,11 +205,17 @@ func conditionsOf(g *fsm.Group, old, next index) (all []condition) {
 		}
 		if isSame && check.Timeout == previous.Timeout {
 			c.query = Query{Configured: name}
+		} else if check.Command != nil && previous == nil {
+			c.query.Replaces = removedCommands(was, old, next)
 		}
 		if check.OwnerOnly {
 			c.query.ServiceOf = g.Name
 		}
 		all = append(all, c)
+		if startsReleasing && c.query.Run != nil && previous != nil && !check.OwnerOnly {
+			// A changed health check keeps its state, so one that fails now must first pass rise times.
+			all = append(all, condition{subject: "the current check " + name, query: Query{Configured: name}, isNew: true})
+		}
 	}
 	for _, t := range g.TrackInterfaces {
 		if t.Weight == 0 && releases(g) {
@@ -216,6 +227,13 @@ func conditionsOf(g *fsm.Group, old, next index) (all []condition) {
 		}
 	}
 	return all
+}
+
+// removedCommands returns the health checks of g that run a command, and that the change removes.
+func removedCommands(g *fsm.Group, old, next index) []string {
+	return slicesx.Filter(g.Checks, func(name string) bool {
+		return next.checks[name] == nil && old.checks[name] != nil && old.checks[name].Command != nil
+	})
 }
 
 // testsTheSame reports whether two health checks test the same thing on the same nodes. It lists

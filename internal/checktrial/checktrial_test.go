@@ -55,7 +55,7 @@ func pairStatus() nodestatus.Status {
 func describeQuery(q Query) string {
 	switch {
 	case q.Run != nil:
-		return "run " + q.Run.Name
+		return "run " + strings.Join(append([]string{q.Run.Name}, q.Replaces...), " for ")
 	case q.Configured != "":
 		return "read " + q.Configured
 	}
@@ -105,7 +105,10 @@ func TestNewPlan(t *testing.T) {
 		"command with another QUORATE_GROUP": {
 			before: web(release, script),
 			after:  withGroup(web(release, script), "addresses: [10.0.0.201/24], checks: [app]"),
-			want:   runOnBoth,
+		},
+		"renamed command": {
+			before: web(release, script), after: strings.ReplaceAll(web(release, script), "app", "new"),
+			want: []string{"n1 run new for app", "n2 run new for app"},
 		},
 		"group is down": {after: web(release, wrongPort), edit: func(st *nodestatus.Status) { st.VIPs[0].Open = false }},
 		"group is moving": {
@@ -181,6 +184,10 @@ func TestJudge(t *testing.T) {
 		},
 		"change to release": {
 			before: web(keep, wrongPort), fails: []string{"n1 read app", "n2 read app"}, want: []string{"n1", "n2"},
+		},
+		"repair and change to release": {
+			before: web(keep, wrongPort), after: web(release, rightPort),
+			fails: []string{"n1 read app", "n2 read app"}, want: []string{"n1", "n2"},
 		},
 		"tracked interface": {
 			after: web(release+", track_interfaces: [eth1]", rightPort),

@@ -3,9 +3,7 @@ package health
 import (
 	"context"
 	"math"
-	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 
 	"golang.org/x/sync/semaphore"
@@ -13,12 +11,13 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// commandLocks keeps the trial of a command from overlapping with another run of the same health
-// check or program. A script that takes a lock of its own would fail in one of the two runs.
-// The zero value is ready to use.
+// commandLocks keeps the trial of a command from overlapping with a run of the health check that it
+// will replace. A script that takes a lock of its own would fail in one of the two runs. All other
+// health checks are unaffected, because they will overlap with the new one anyway. The zero value is
+// ready to use.
 type commandLocks struct {
 	mu    sync.Mutex
-	locks map[string]*commandLock // only those that are held or awaited
+	locks map[string]*commandLock // by health check; only those that are held or awaited
 }
 
 // A commandLock is a fair readers-writer lock whose callers can give up waiting.
@@ -35,24 +34,29 @@ const (
 	exclusive lockMode = math.MaxInt32 // for trials
 )
 
-// lock waits until check may run. It fails only if ctx is done. Checks that run no command never wait.
-func (l *commandLocks) lock(ctx context.Context, check fsm.Check, mode lockMode) (unlock func(), _ error) {
+// lock waits until check may run in place of itself and of the named others. It fails only if ctx is
+// done. Checks that run no command never wait.
+func (l *commandLocks) lock(ctx context.Context, check fsm.Check, mode lockMode, others ...string) (unlock func(), _ error) {
 	if check.Command == nil {
 		return func() {}, ctx.Err()
 	}
-	unlockCheck, err := l.lockKey(ctx, "check "+check.Name, mode)
-	if err != nil {
-		return nil, err
+	var held []func()
+	unlock = func() {
+		for _, release := range held {
+			release()
+		}
 	}
-	unlockProgram, err := l.lockKey(ctx, "program "+programOf(check), mode)
-	if err != nil {
-		unlockCheck()
-		return nil, err
+	names := append([]string{check.Name}, others...)
+	slices.Sort(names) // a fixed order prevents deadlocks
+	for _, name := range slices.Compact(names) {
+		release, err := l.lockKey(ctx, name, mode)
+		if err != nil {
+			unlock()
+			return nil, err
+		}
+		held = append(held, release)
 	}
-	return func() {
-		unlockProgram()
-		unlockCheck()
-	}, nil
+	return unlock, nil
 }
 
 func (l *commandLocks) lockKey(ctx context.Context, key string, mode lockMode) (unlock func(), _ error) {
@@ -87,23 +91,4 @@ func (l *commandLocks) removeUser(key string) {
 	if l.locks[key].users == 0 {
 		delete(l.locks, key)
 	}
-}
-
-// launchers are programs that run whatever their arguments say, so that unrelated checks share them.
-var launchers = []string{"sh", "bash", "dash", "env", "sudo", "timeout", "perl", "python", "python3"}
-
-// programOf identifies the program of a command check, whatever its arguments. It returns "" for
-// other checks.
-func programOf(check fsm.Check) string {
-	if check.Command == nil || len(check.Command.Argv) == 0 {
-		return ""
-	}
-	argv := check.Command.Argv
-	switch {
-	case !slices.Contains(launchers, filepath.Base(argv[0])):
-		return argv[0]
-	case len(argv) > 1 && filepath.IsAbs(argv[1]):
-		return argv[1]
-	}
-	return strings.Join(argv, " ")
 }

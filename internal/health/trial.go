@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 	"sync"
 	"time"
 
@@ -20,6 +21,8 @@ const maxConcurrentTrials = 32
 type Trial struct {
 	Check  fsm.Check
 	Groups string // space-separated names of the groups that will use the check
+	// Replaces names the configured checks that those groups will no longer use.
+	Replaces []string
 }
 
 // A Result is the result of a health check. The zero value means that there is none.
@@ -40,46 +43,45 @@ func (c *Checker) Current(check string) Result {
 
 // Try runs each trial once, as the check would run if it were configured, and returns the results
 // in the same order. It reports nothing, and does not affect the results of the configured checks.
-// When ctx is done, it cancels the remaining trials, which then have no result.
+// When ctx is done, it returns without the remaining results.
 func (c *Checker) Try(ctx context.Context, trials []Trial) []Result {
-	// Trials of the same program cannot overlap. They share a lane, so that those that wait do not
-	// use up the slots.
-	var lanes [][]int
-	laneOf := map[string]int{}
-	for i, t := range trials {
-		program := programOf(t.Check)
-		lane, ok := laneOf[program]
-		if !ok || program == "" {
-			lane = len(lanes)
-			laneOf[program] = lane
-			lanes = append(lanes, nil)
-		}
-		lanes[lane] = append(lanes[lane], i)
-	}
+	var mu sync.Mutex
 	results := make([]Result, len(trials))
 	var wg sync.WaitGroup
-	for _, lane := range lanes {
+	for i, t := range trials {
 		if c.trialSlots.Acquire(ctx, 1) != nil {
 			break
 		}
 		wg.Go(func() {
 			defer c.trialSlots.Release(1)
-			for _, i := range lane {
-				results[i] = c.runTrial(ctx, trials[i])
-			}
+			r := c.runTrial(ctx, t)
+			mu.Lock()
+			defer mu.Unlock()
+			results[i] = r
 		})
 	}
-	wg.Wait()
-	return results
+	waitCtx, allDone := context.WithCancel(ctx)
+	go func() {
+		wg.Wait()
+		allDone()
+	}()
+	<-waitCtx.Done()
+	mu.Lock()
+	defer mu.Unlock()
+	return slices.Clone(results)
 }
 
-// runTrial returns at most hangGracePeriod after ctx is done, even if the run is stuck in the kernel.
+// runTrial runs t unless ctx is done first. A command that has begun then gets its whole timeout, because
+// a script that is killed may leave a lock behind, on which every later run fails.
 func (c *Checker) runTrial(ctx context.Context, t Trial) Result {
-	unlock, err := c.commands.lock(ctx, t.Check, exclusive)
+	unlock, err := c.commands.lock(ctx, t.Check, exclusive, t.Replaces...)
 	if err != nil {
 		return Result{}
 	}
 	defer unlock()
+	if t.Check.Command != nil {
+		ctx = c.lifetime
+	}
 	timeout := max(t.Check.Timeout, minTimeout)
 	runCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

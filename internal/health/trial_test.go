@@ -51,10 +51,9 @@ func TestTrialNamesItsTargetButNoSecret(t *testing.T) {
 // TestTrialDoesNotOverlapWithCheck uses a script that fails while another run holds its lock. Each run
 // takes most of the timeout, so a run whose wait counted towards it would fail too.
 func TestTrialDoesNotOverlapWithCheck(t *testing.T) {
-	for name, tried := range map[string]fsm.Check{
-		"same check":   scriptCheck("app", "/bin/sh", "-c", "exec /bin/locking"),
-		"same program": scriptCheck("renamed", "/bin/locking", "--new"),
-		"same script":  scriptCheck("renamed", "/bin/sh", "/bin/locking"),
+	for name, tried := range map[string]Trial{
+		"same check": {Check: scriptCheck("app", "/bin/sh", "-c", "exec /bin/locking")},
+		"renamed":    {Check: scriptCheck("renamed", "/bin/locking", "--new"), Replaces: []string{"app"}},
 	} {
 		for _, delay := range []time.Duration{100 * time.Millisecond, 1450 * time.Millisecond, 1900 * time.Millisecond} {
 			t.Run(fmt.Sprint(name, " after ", delay), func(t *testing.T) {
@@ -71,7 +70,7 @@ func TestTrialDoesNotOverlapWithCheck(t *testing.T) {
 					doc := fsm.Document{Checks: []fsm.Check{scriptCheck("app", "/bin/locking")}}
 					h := start(t, doc, map[string]func(context.Context) error{"app": script, "renamed": script})
 					time.Sleep(delay)
-					for _, got := range h.Try(t.Context(), []Trial{{Check: tried}, {Check: tried}}) {
+					for _, got := range h.Try(t.Context(), []Trial{tried, tried}) {
 						if got != (Result{Known: true}) {
 							t.Errorf("Try() = %+v, want a pass", got)
 						}
@@ -113,16 +112,43 @@ func TestTrialTimeLimits(t *testing.T) {
 				if got.Known != (tc.want != "") || got.Failure.Text != tc.want {
 					t.Errorf("Try() = %+v, want the failure %q", got, tc.want)
 				}
-				if took := time.Since(h.started); took > limit+hangGracePeriod {
-					t.Errorf("Try() took %v, want at most %v", took, limit+hangGracePeriod)
+				if took := time.Since(h.started); took > limit {
+					t.Errorf("Try() took %v, want at most %v", took, limit)
 				}
+				time.Sleep(2 * time.Minute) // lets the run end
+				h.commands.mu.Lock()
+				defer h.commands.mu.Unlock()
 				if n := len(h.commands.locks); n != 0 {
-					t.Errorf("%d locks remain after Try(), want none", n)
+					t.Errorf("%d locks remain after the trial, want none", n)
 				}
-				time.Sleep(time.Minute) // lets a stuck run end
 			})
 		})
 	}
+}
+
+// A slow trial is not killed when its request ends, and does not hold up another check of the same program.
+func TestSlowTrialHarmsNoCheck(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var wasKilled atomic.Bool
+		var otherRuns atomic.Int32
+		doc := fsm.Document{Checks: []fsm.Check{scriptCheck("other", "/bin/check", "web")}}
+		h := start(t, doc, map[string]func(context.Context) error{
+			"other": func(context.Context) error { otherRuns.Add(1); return nil },
+			"app":   func(ctx context.Context) error { wasKilled.Store(!syncx.Sleep(ctx, 9*time.Second)); return nil },
+		})
+		check := scriptCheck("app", "/bin/check", "db")
+		check.Timeout = time.Minute
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+		h.Try(ctx, []Trial{{Check: check}})
+		if n := otherRuns.Load(); n < 5 {
+			t.Errorf("a check with an interval of 1s ran %d times during a trial of 5s, want at least 5", n)
+		}
+		time.Sleep(5 * time.Second)
+		if wasKilled.Load() {
+			t.Error("the trial was cancelled with its request, want it to run until its own timeout")
+		}
+	})
 }
 
 func TestTrialsAreLimited(t *testing.T) {
