@@ -51,6 +51,7 @@ type clusterSetup struct {
 	failsRestart string      // a node that is not ready after its restart
 	stuck        string      // a group that only its owner is eligible for
 	noAddress    string      // a node that has lost its own address
+	returned     string      // a group whose move is undone
 	drained      string      // a node that the operator has drained
 	refused      string      // a shell pattern for the end of the commands that fail
 	interrupts   string      // a command during which the script gets SIGTERM
@@ -66,6 +67,7 @@ func (s clusterSetup) start(t *testing.T) (dir string, env []string) {
 	cluster.Define(s.groups)
 	cluster.SetWitness(s.witness)
 	cluster.SetNoAddress(s.noAddress)
+	cluster.SetReturned(s.returned)
 	if s.notReady != "" {
 		cluster.SetNotReady(s.notReady)
 	}
@@ -252,6 +254,14 @@ func (f rollingFailure) check(t *testing.T, commands []string, output string, er
 	if d := cmp.Diff(f.want, commands); d != "" {
 		t.Errorf("commands differ (-want +got):\n%s", d)
 	}
+}
+
+// A drain after an undone move would only interrupt the service again.
+func TestRollingRestartStopsAtUndoneMove(t *testing.T) {
+	setup := clusterSetup{owners: map[string]string{"web": "n1"}, refused: " move *", returned: "web"}
+	commands, output, err := runRollingRestart(t, setup, "n1", "n2")
+	want := append(restartCommands("n2"), "n1: quorate move web n2")
+	rollingFailure{want: want, wantOutput: "a service failed to stop on n1"}.check(t, commands, output, err)
 }
 
 // TestRollingRestartReportsDrains checks that no failure leaves a node drained without saying so.

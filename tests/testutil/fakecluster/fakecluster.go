@@ -38,6 +38,7 @@ type Cluster struct {
 	drained   map[string]bool
 	stuck     map[string]bool
 	noAddress string // a node that has lost its own address
+	returned  string // a group whose move was undone
 	defined   []fsm.Group
 	witness   string
 
@@ -99,6 +100,13 @@ func (c *Cluster) SetNoAddress(node string) {
 	c.noAddress = node
 }
 
+// SetReturned makes the explanations say that the group has returned to its owner, after a failed stop.
+func (c *Cluster) SetReturned(group string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.returned = group
+}
+
 // Define sets the placement settings of groups. Other groups have the defaults.
 func (c *Cluster) Define(groups []fsm.Group) {
 	c.mu.Lock()
@@ -129,6 +137,9 @@ func (c *Cluster) explainPolicy(group string) (fsm.Explanation, error) {
 		g.Name = name
 		state.Document.Groups = append(state.Document.Groups, g)
 		state.Assignments[name] = fsm.Assignment{Owner: owner.ID}
+		if name == c.returned {
+			state.Assignments[name] = fsm.Assignment{Owner: owner.ID, Epoch: 1, Reason: fsm.ReasonStopFailed}
+		}
 	}
 	return fsm.ExplainMoves(state, fsm.PlacementView{}, group, nil)
 }
