@@ -29,6 +29,7 @@ func (s *State) KeptGroups() map[string]Reason {
 	if !s.hasReturns() {
 		return kept
 	}
+	past := pastGroups{}
 	for _, set := range s.Document.AffinitySets() {
 		returns := s.latestReturns(set)
 		for _, g := range set {
@@ -37,7 +38,7 @@ func (s *State) KeptGroups() map[string]Reason {
 			case !ok:
 			case a.Reason == ReasonStopFailed && s.wasDrainedSince(latest):
 				kept[g.Name] = ReasonDrain
-			case s.wasExcludedSince(latest, g):
+			case s.wasExcludedSince(latest, g, past):
 				kept[g.Name] = ReasonConfigChanged
 			}
 		}
@@ -86,17 +87,31 @@ func (s *State) wasDrainedSince(a Assignment) bool {
 	})
 }
 
+// pastGroups caches the groups of earlier revisions by name, so that each revision is searched only once.
+type pastGroups map[uint64]map[string]*Group
+
 // wasExcludedSince is like wasDrainedSince, but for a priority of 0 in the group g.
-func (s *State) wasExcludedSince(a Assignment, g *Group) bool {
+func (s *State) wasExcludedSince(a Assignment, g *Group, past pastGroups) bool {
 	node := s.Nodes[a.Owner].Name
 	return g.Excludes(node) && !slices.ContainsFunc(s.eventsFrom(a.Epoch), func(e *Event) bool {
 		if e.Kind != EventConfigChanged {
 			return false
 		}
-		replaced, isRetained := s.Revision(e.Revision - 1)
-		earlier, _ := replaced.Document.Group(g.Name)
-		return isRetained && !earlier.Excludes(node)
+		earlier := past.of(s, e.Revision-1)[g.Name]
+		return earlier != nil && !earlier.Excludes(node)
 	})
+}
+
+// of returns the groups of a revision, or none if s no longer retains it.
+func (past pastGroups) of(s *State, revision uint64) map[string]*Group {
+	if past[revision] == nil {
+		r, _ := s.Revision(revision)
+		past[revision] = make(map[string]*Group, len(r.Document.Groups))
+		for i := range r.Document.Groups {
+			past[revision][r.Document.Groups[i].Name] = &r.Document.Groups[i]
+		}
+	}
+	return past[revision]
 }
 
 // findReturned fills in p.waivers and p.heldApart for every set of groups that must be together and
@@ -106,6 +121,7 @@ func (p *plan) findReturned(sets [][]int) {
 		return
 	}
 	p.waivers, p.heldApart = map[groupOnNode]waiver{}, map[int]bool{}
+	past := pastGroups{}
 	for _, set := range sets {
 		returns := p.state.latestReturns(slicesx.Map(set, func(g int) *Group { return &p.groups[g] }))
 		if len(returns) > 1 { // whichever group followed the other would have to return again
@@ -113,17 +129,17 @@ func (p *plan) findReturned(sets [][]int) {
 		}
 		for id, latest := range returns {
 			if n, isMember := p.nodeIndex[id]; isMember {
-				p.addWaivers(set, n, latest)
+				p.addWaivers(set, n, latest, past)
 			}
 		}
 	}
 }
 
 // addWaivers lets the groups in set stay on node n, or follow the one that the assignment latest has returned there.
-func (p *plan) addWaivers(set []int, n int, latest Assignment) {
+func (p *plan) addWaivers(set []int, n int, latest Assignment, past pastGroups) {
 	wasDrained := p.state.wasDrainedSince(latest)
 	for _, g := range set {
-		wasExcluded := p.state.wasExcludedSince(latest, &p.groups[g])
+		wasExcluded := p.state.wasExcludedSince(latest, &p.groups[g], past)
 		// Priority 0 is waived only to undo its own effect. It never brings a group to a new node.
 		wasThere := p.owner(g) == n || p.assignment(g).Reason == ReasonConfigChanged
 		p.waivers[groupOnNode{g, n}] = waiver{drain: wasDrained, zeroPriority: wasExcluded && wasThere}
