@@ -52,7 +52,7 @@ func (u *undoneMoves) observe(ctx context.Context, s nodestatus.Status) bool {
 			u.returns[e.Group] = e
 		}
 	}
-	if err == nil { // otherwise the next poll tries again
+	if err == nil { // otherwise the next poll retries
 		u.after = latestEpoch(s)
 	}
 	return len(u.returns) > 0
@@ -106,7 +106,7 @@ func (u *undoneMoves) describeFailure(ctx context.Context, e api.Event) string {
 	return fmt.Sprintf("the service of %s failed to stop on %s; `quorate events` has the hook's error", e.Group, e.To)
 }
 
-// describeOutcome says what has become of the group since the return e, and what to do.
+// describeOutcome describes the state of the group after the return e, and the next step for the operator.
 func (u *undoneMoves) describeOutcome(e api.Event) string {
 	v := api.FindGroup(u.status, e.Group)
 	switch {

@@ -12,7 +12,7 @@ import (
 )
 
 // A returnRequest undoes a move that nothing forced, if the stop hook of a group with a before_active hook
-// fails on this node. The node goes on reporting that the service is stopping, so that no other node starts
+// fails on this node. The node continues to report that the service is stopping, so that no other node starts
 // it, and asks the leader for the group. It withdraws the request if the move turns into a failover.
 type returnRequest struct {
 	*groupEnv
