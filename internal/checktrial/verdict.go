@@ -143,7 +143,7 @@ func (j judge) needsTheChange(c condition, r Result) bool {
 	if c.check == nil {
 		return false
 	}
-	return j.networks.isAdded(r.Target) || slices.ContainsFunc(literalTargets(c.check), j.networks.isAdded)
+	return j.networks.isAdded(r.Target) || slices.ContainsFunc(c.check.LiteralTargets(), j.networks.isAdded)
 }
 
 func (j judge) result(n *Node, query int) Result {

@@ -36,6 +36,7 @@ type monitor struct {
 	spec      spec
 	cancel    context.CancelFunc
 	requested syncx.Signal // asks for an extra run
+	demanded  syncx.Signal // likewise, but regardless of ranExtra
 	running   sync.WaitGroup
 
 	state   checkState
@@ -63,7 +64,7 @@ func (c *Checker) startMonitor(ctx context.Context, s spec, state checkState) *m
 	ctx, cancel := context.WithCancel(ctx)
 	state.rise = max(s.check.Rise, 1)
 	state.fall = max(s.check.Fall, 1)
-	m := &monitor{c: c, spec: s, cancel: cancel, requested: syncx.NewSignal(), state: state}
+	m := &monitor{c: c, spec: s, cancel: cancel, requested: syncx.NewSignal(), demanded: syncx.NewSignal(), state: state}
 	m.running.Go(func() {
 		defer cancel()
 		m.run(ctx)
@@ -98,6 +99,8 @@ func (m *monitor) run(ctx context.Context) {
 		case <-m.extraRunRequests():
 			m.ranExtra = true
 			m.startAttempt(ctx, probe, false)
+		case <-m.whenIdle(m.demanded):
+			m.startAttempt(ctx, probe, false)
 		case <-m.attempt.hangTimer:
 			m.attempt.hung = true
 			m.recordResult(m.attempt, fmt.Errorf("%w (timeout %s), and cannot be cancelled", errTimeout, m.timeout()))
@@ -112,10 +115,18 @@ func (m *monitor) run(ctx context.Context) {
 // extraRunRequests returns the channel of requests for an extra run, or nil while no such run may
 // start.
 func (m *monitor) extraRunRequests() syncx.Signal {
-	if m.attempt.result != nil || m.ranExtra || !m.state.known {
+	if m.ranExtra {
 		return nil
 	}
-	return m.requested
+	return m.whenIdle(m.requested)
+}
+
+// whenIdle returns requests if the check has a result and no run is in progress, and otherwise nil.
+func (m *monitor) whenIdle(requests syncx.Signal) syncx.Signal {
+	if m.attempt.result != nil || !m.state.known {
+		return nil
+	}
+	return requests
 }
 
 // onScheduledStart starts a run unless the previous one is still in progress. A hung run counts as
@@ -135,9 +146,11 @@ func (m *monitor) onScheduledStart(ctx context.Context, probe probe) {
 
 // startAttempt starts a run, which also satisfies a pending request for an extra run.
 func (m *monitor) startAttempt(ctx context.Context, probe probe, scheduled bool) {
-	select {
-	case <-m.requested:
-	default:
+	for _, requests := range []syncx.Signal{m.requested, m.demanded} {
+		select {
+		case <-requests:
+		default:
+		}
 	}
 	// The run's time begins when no trial holds it up any longer.
 	hangTimer := time.NewTimer(math.MaxInt64)

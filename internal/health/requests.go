@@ -1,21 +1,19 @@
 package health
 
 import (
-	"slices"
-
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/util/mapsx"
 )
 
 // RunNow requests an extra run of a check. The extra run starts as soon as no other run of the
 // check is in progress, and does not count towards rise and fall. A check gets at most one extra
-// run per interval; further requests wait for its next scheduled run. RunNow does not block.
+// run per interval; further requests wait for its next scheduled run, unless they are unlimited.
+// RunNow does not block.
 func (c *Checker) RunNow(r core.RunCheck) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.lastRequest = r.Gen
-	if !slices.Contains(c.requested, r.Check) {
-		c.requested = append(c.requested, r.Check)
-	}
+	mapsx.Set(&c.requested, r.Check, r.Unlimited || c.requested[r.Check])
 	c.hasRequests.Notify()
 }
 
@@ -32,8 +30,12 @@ func (c *Checker) latestRequest() uint64 {
 func (c *Checker) forwardRequests(monitors map[string]*monitor) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, name := range c.requested {
-		if m := monitors[name]; m != nil {
+	for name, isUnlimited := range c.requested {
+		switch m := monitors[name]; {
+		case m == nil:
+		case isUnlimited:
+			m.demanded.Notify()
+		default:
 			m.requested.Notify()
 		}
 	}

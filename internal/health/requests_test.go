@@ -41,6 +41,17 @@ func TestRunNow(t *testing.T) {
 	})
 }
 
+// An unlimited run neither waits for the next interval nor uses up the extra run of this one.
+func TestRunNowUnlimited(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := start(t, document(check("web")), map[string]func(context.Context) error{"web": pass})
+		for gen, isUnlimited := range []bool{true, false, true} {
+			h.RunNow(core.RunCheck{Check: "web", Gen: uint64(gen + 1), Unlimited: isUnlimited})
+			h.expectLatest(t, true, core.RunPassed, uint64(gen+1))
+		}
+	})
+}
+
 // A run that began before the request must not answer it.
 func TestRunNowDuringRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -105,15 +105,11 @@ func TestFailoverProceedsAfterFailedStop(t *testing.T) {
 			fault(c)
 		}
 	}
-	failOnce := func(c *hookCluster) {
-		c.n1.post(core.CheckResult{Check: serviceCheck, Pass: true, LastRun: core.RunFailed})
-	}
 	for name, fault := range map[string]func(*hookCluster){
-		"graceful stop":                plannedHandovers["graceful stop"],
-		"failed check":                 plannedHandovers["failed check"],
-		"graceful stop during a move":  duringMove(plannedHandovers["graceful stop"]),
-		"failed check during a move":   duringMove(plannedHandovers["failed check"]),
-		"one failed run during a move": duringMove(failOnce),
+		"graceful stop":               plannedHandovers["graceful stop"],
+		"failed check":                plannedHandovers["failed check"],
+		"graceful stop during a move": duringMove(plannedHandovers["graceful stop"]),
+		"failed check during a move":  duringMove(plannedHandovers["failed check"]),
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newHookCluster(t)
@@ -132,36 +128,44 @@ func TestFailoverProceedsAfterFailedStop(t *testing.T) {
 	}
 }
 
-// A slow failure of the stop hook makes the node run its health check again, which tells a busy service from one
-// that hangs. A health check that goes through the VIP fails on the target too.
-func TestHealthCheckDecidesAfterSlowFailedStop(t *testing.T) {
+// The old owner runs its health check during the stop hook, to distinguish a busy service from one that hangs.
+func TestHealthCheckDecidesAfterFailedStop(t *testing.T) {
 	t.Parallel()
+	const runTime = 800 * time.Millisecond
+	weighted := func(c *fsm.Check) { c.Weight = -10 }
+	throughVIP := func(c *fsm.Check) { c.Process, c.TCP = "", "10.0.0.200:80" }
 	for name, tt := range map[string]struct {
-		here, there core.RunOutcome
-		owner       int
+		edit          func(*fsm.Check)
+		before, after core.RunOutcome
+		hookTime      time.Duration
+		owner         int
 	}{
-		"it passes":              {core.RunPassed, core.RunPassed, 0},
-		"it fails":               {core.RunFailed, core.RunPassed, 1},
-		"it fails on both nodes": {core.RunFailed, core.RunFailed, 0},
+		"it passes":               {nil, core.RunPassed, core.RunPassed, slowHookTime, 0},
+		"it has failed earlier":   {nil, core.RunFailed, core.RunPassed, 0, 0},
+		"it fails":                {nil, core.RunPassed, core.RunFailed, slowHookTime, 1},
+		"it fails after the hook": {nil, core.RunPassed, core.RunFailed, 0, 1},
+		"it has a weight":         {weighted, core.RunPassed, core.RunFailed, slowHookTime, 1},
+		"it goes through the VIP": {throughVIP, core.RunPassed, core.RunFailed, slowHookTime, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := newHookCluster(t)
-			report := func(h *host, run core.RunOutcome, request uint64) {
-				h.post(core.CheckResult{Check: serviceCheck, Pass: true, LastRun: run, Request: request})
+			c := newHookCluster(t, func(e *Env) {
+				if tt.edit != nil {
+					tt.edit(&e.Document.Checks[0])
+				}
+			})
+			report := func(run core.RunOutcome, request uint64) {
+				c.n1.post(core.CheckResult{Check: serviceCheck, Pass: true, LastRun: run, Request: request})
 			}
 			c.onRunCheck = func(h *host, run core.RunCheck) {
-				if h == c.n1 && c.count("n1 backup times out") > 0 {
-					c.after(testLease, func() { report(h, tt.here, run.Gen) })
+				if h == c.n1 {
+					c.after(runTime, func() { report(tt.after, run.Gen) })
 				}
 			}
-			c.behaviors["n1 backup"] = hookBehavior{result: hookHangs}
-			report(c.n1, core.RunFailed, 0) // a failure that is over does not count
+			c.behaviors["n1 backup"] = hookBehavior{tt.hookTime, hookFails}
+			report(tt.before, 0)
 			c.move("web", c.n2)
-			c.runUntil("n1 backup begins")
-			report(c.n1, core.RunPassed, 0)
-			report(c.n2, tt.there, 0)
 			c.wantOwners(c.hosts[tt.owner])
-			c.wantDuration("the outage", c.lastOutage(), testHookTimeout+testLease+slowHookTime)
+			c.wantDuration("the outage", c.lastOutage(), max(tt.hookTime, runTime)+slowHookTime)
 		})
 	}
 }

@@ -6,6 +6,8 @@ type RunCheck struct {
 	isEffect
 	Check string
 	Gen   uint64
+	// Unlimited exempts the run from the limit of one extra run per interval.
+	Unlimited bool
 }
 
 // A RunOutcome describes the last run of a health check, before rise and fall are applied. It is

@@ -28,10 +28,8 @@ type returnRequest struct {
 
 // An unforcedMove is a move away from this node that can still be undone. It is zero if there is none.
 type unforcedMove struct {
-	epoch    uint64
-	leftAt   election.Instant
-	failedAt election.Instant // when the stop hook failed; zero until then
-	checkGen uint64           // of the core.RunCheck effects that followed the failure
+	epoch uint64
+	hang  hangWatch
 	// isPulled means that the group had returned before, and now follows others that are together with it.
 	isPulled bool
 	until    election.Instant // when the request expires; zero until it is made
@@ -63,7 +61,7 @@ func (r *returnRequest) onAssigned(isReplayed bool) {
 	}
 	if left.Reason.IsUnforced() && !isReplayed && r.hasBeforeActive() {
 		r.move.epoch = left.Epoch
-		r.move.leftAt = r.shared.Now
+		r.move.hang = r.watchForHang()
 		r.move.isPulled = before.Reason == fsm.ReasonStopFailed && left.Reason == fsm.ReasonAffinity
 	}
 }
@@ -89,14 +87,10 @@ func (r *returnRequest) updateAfterFailure() {
 		r.move = unforcedMove{}
 		return
 	}
-	if r.move.failedAt == 0 {
-		r.move.failedAt = r.shared.Now
-		r.requestRuns()
-	}
-	switch limit := r.awaitedRunsLimit(); {
-	case r.move.until == 0 && r.shared.Now < limit:
+	switch {
+	case r.move.until == 0 && r.move.hang.isPending(r.shared.Now, r.groups.healthChecks.results):
 		r.groups.awaitingRun[r.name] = r.groupEnv
-		r.WakeAt(limit)
+		r.WakeAt(r.move.hang.deadline)
 	case r.move.until == 0:
 		r.failure = r.service.Failure()
 		r.LogForGroup(core.Warn, "the service failed to stop; undoing the move", "hook", string(r.failure.Hook))
@@ -107,34 +101,6 @@ func (r *returnRequest) updateAfterFailure() {
 		r.restartTimer()
 	}
 	r.WakeAt(r.move.until)
-}
-
-// couldHaveHung reports whether the stop hook may have failed because the service hangs, in which case the health
-// check def would fail too. A hook that fails within the health check's timeout has got its answer.
-func (r *returnRequest) couldHaveHung(def *fsm.Check) bool {
-	hasRuns := r.groups.healthChecks.results[def.Name].LastRun != 0
-	return def.Weight == 0 && hasRuns && r.move.failedAt.Sub(r.move.leftAt) >= def.Timeout
-}
-
-// requestRuns runs the health checks that would reveal a service that has begun to hang since their last run.
-func (r *returnRequest) requestRuns() {
-	r.move.checkGen = r.shared.NextGen()
-	for _, def := range r.comparableChecks() {
-		if r.couldHaveHung(def) {
-			r.shared.Emit(core.RunCheck{Check: def.Name, Gen: r.move.checkGen})
-		}
-	}
-}
-
-// awaitedRunsLimit returns until when to wait for the results of requestRuns, or zero if they have all arrived.
-// A run that was in progress has to end first.
-func (r *returnRequest) awaitedRunsLimit() (limit election.Instant) {
-	for _, def := range r.comparableChecks() {
-		if r.couldHaveHung(def) && r.groups.healthChecks.results[def.Name].Request < r.move.checkGen {
-			limit = max(limit, r.move.failedAt.Add(2*def.Timeout))
-		}
-	}
-	return limit
 }
 
 func (r *returnRequest) restartTimer() {
@@ -166,7 +132,7 @@ func (r *returnRequest) whyNotUndone() string {
 		return "the leader runs an older version"
 	case s.UnableReason(s.Now, s.Self.ID) != "", r.eligibility.isRuledOutAsOwner():
 		return "this node is ineligible"
-	case r.hasFailedRun():
+	case !r.isOwner() && r.move.hang.hasFailed(r.groups.healthChecks.results):
 		return "the latest run of a health check has failed, so the service may hang"
 	case r.hasStartedElsewhere():
 		return "another node has started the service"
@@ -176,22 +142,6 @@ func (r *returnRequest) whyNotUndone() string {
 		return "the group has not come back in time"
 	}
 	return ""
-}
-
-// hasFailedRun reports whether the latest run of a health check without a weight has failed here, but not on the new
-// owner. A health check that goes through the VIP fails on both, and says nothing about the service.
-func (r *returnRequest) hasFailedRun() bool {
-	var failsThere election.CheckSet
-	if report, ok := r.peerOwnerReport(); ok {
-		failsThere = report.Checks.Subject
-	}
-	for check, def := range r.comparableChecks() {
-		hasFailed := def.Weight == 0 && r.groups.healthChecks.results[def.Name].LastRun.IsFailure()
-		if hasFailed && !failsThere.Contains(check) && !r.isOwner() {
-			return true
-		}
-	}
-	return false
 }
 
 // hasStartedElsewhere reports whether another node has begun to start the service since the move, as it does
