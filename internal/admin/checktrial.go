@@ -68,12 +68,13 @@ func tryChecks(
 	if deadline, ok := ctx.Deadline(); ok {
 		limit = min(limit, time.Until(deadline)-commitReserve)
 	}
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	trialCtx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	var mu sync.Mutex
 	results := map[string][]checktrial.Result{}
 	forEachParallel(plan.Nodes, func(n *checktrial.Node) {
-		answer, err := ask(ctx, n.Instance, trialRequest{Queries: truncateQueries(n.Queries), Limit: limit - trialReplyTime})
+		req := trialRequest{Queries: truncateQueries(n.Queries), Limit: limit - trialReplyTime}
+		answer, err := ask(trialCtx, n.Instance, req)
 		if err != nil {
 			return // the verdict warns of the missing results
 		}
@@ -81,6 +82,9 @@ func tryChecks(
 		defer mu.Unlock()
 		results[n.Name] = answer
 	})
+	if err := ctx.Err(); err != nil && len(plan.Nodes) > 0 { // the missing results must not count as passes
+		return nil, fmt.Errorf("nothing was changed, because the trial of the health checks was interrupted: %w", err)
+	}
 	verdict := plan.Judge(results)
 	if len(verdict.Outages) > 0 {
 		return nil, outageError(verdict.Outages)

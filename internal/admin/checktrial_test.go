@@ -60,6 +60,19 @@ func answerWith(checks CheckRunner) trialFunc {
 	}
 }
 
+// The results that an interruption has cut off must not count as passes.
+func TestTryChecksFailsIfInterrupted(t *testing.T) {
+	before, after, st := changeOfChecks(1, "")
+	ctx, cancel := context.WithCancel(t.Context())
+	interrupt := func(context.Context, string, trialRequest) ([]checktrial.Result, error) {
+		cancel()
+		return nil, context.Canceled
+	}
+	if _, err := tryChecks(ctx, before, after, st, interrupt); !errors.Is(err, context.Canceled) {
+		t.Errorf("tryChecks() = %v after an interruption, want %v", err, context.Canceled)
+	}
+}
+
 func TestTryChecksRefuses(t *testing.T) {
 	before, after, st := changeOfChecks(1, "")
 	_, err := tryChecks(t.Context(), before, after, st, answerWith(failingChecks("exit status 1")))

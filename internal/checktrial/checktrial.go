@@ -74,7 +74,8 @@ type condition struct {
 	query   Query
 	// isNew is true if the change is to blame for a failure: the condition is new to the group, is
 	// harder to pass than before, or could not take the group down before.
-	isNew bool
+	isNew  bool
+	advice string // follows the reason of a failure; usually empty
 }
 
 func (c condition) isOwnerOnly() bool { return c.check != nil && c.check.OwnerOnly }
@@ -214,7 +215,12 @@ func conditionsOf(g *fsm.Group, old, next index) (all []condition) {
 		all = append(all, c)
 		if startsReleasing && c.query.Run != nil && previous != nil && !check.OwnerOnly {
 			// A changed health check keeps its state, so one that fails now must first pass rise times.
-			all = append(all, condition{subject: "the current check " + name, query: Query{Configured: name}, isNew: true})
+			all = append(all, condition{
+				subject: "the current check " + name,
+				query:   Query{Configured: name},
+				isNew:   true,
+				advice:  "repair the check first, and set when_all_fail in a second change",
+			})
 		}
 	}
 	for _, t := range g.TrackInterfaces {

@@ -131,7 +131,7 @@ func (j judge) outcome(g group, n *Node, isOwner bool) (o nodeOutcome) {
 		case j.needsTheChange(c, r):
 			o.excused = &Failure{Node: n.Name, Subject: c.subject, Reason: r.Failure}
 		case o.failure == nil || c.isNew && (!o.cause.isNew || c.isOwnerOnly()):
-			o.failure = &Failure{Node: n.Name, Subject: c.subject, Reason: r.Failure}
+			o.failure = &Failure{Node: n.Name, Subject: c.subject, Reason: humanize.JoinNonEmpty("; ", r.Failure, c.advice)}
 			o.cause = c
 		}
 	}

@@ -163,15 +163,12 @@ func (m *monitor) startAttempt(ctx context.Context, probe probe, scheduled bool)
 	}
 	m.attempt = a
 	m.c.runs.Go(func() {
-		unlock, err := m.c.commands.lock(ctx, m.spec.check, shared)
-		if err != nil {
-			return // the monitor has stopped
-		}
-		defer unlock()
-		hangTimer.Reset(m.timeout() + hangGracePeriod)
-		ctx, cancel := context.WithTimeout(ctx, m.timeout())
-		defer cancel()
-		a.result <- probe(ctx)
+		a.result <- m.c.gate.runCheck(ctx, m.spec.check, func() error {
+			hangTimer.Reset(m.timeout() + hangGracePeriod)
+			ctx, cancel := context.WithTimeout(ctx, m.timeout())
+			defer cancel()
+			return probe(ctx)
+		})
 	})
 }
 

@@ -74,36 +74,35 @@ func (c *Checker) Try(ctx context.Context, trials []Trial) []Result {
 // runTrial runs t unless ctx is done first. A command that has begun then gets its whole timeout, because
 // a script that is killed may leave a lock behind, on which every later run fails.
 func (c *Checker) runTrial(ctx context.Context, t Trial) Result {
-	unlock, err := c.commands.lock(ctx, t.Check, exclusive, t.Replaces...)
-	if err != nil {
-		return Result{}
-	}
-	defer unlock()
-	if t.Check.Command != nil {
-		ctx = c.lifetime
-	}
 	timeout := max(t.Check.Timeout, minTimeout)
-	runCtx, cancel := context.WithTimeout(ctx, timeout)
+	var isKnown bool
+	var err error
+	if t.Check.Command == nil {
+		err = c.probeOnce(ctx, t, timeout)
+		isKnown = err == nil || !isOver(ctx) // otherwise the run did not get its full timeout
+	} else {
+		isKnown, err = c.gate.runTrial(ctx, t, func() error { return c.probeOnce(c.lifetime, t, timeout) })
+		isKnown = isKnown && c.lifetime.Err() == nil
+	}
+	if !isKnown || err == nil {
+		return Result{Known: isKnown}
+	}
+	return Result{Known: true, Failure: describeFailure(withTimeout(err, timeout)), Target: dialTarget(err)}
+}
+
+// probeOnce returns at most hangGracePeriod after the timeout, even if the run is stuck in the kernel.
+func (c *Checker) probeOnce(ctx context.Context, t Trial, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	probe := c.makeProbe(spec{check: t.Check, groups: t.Groups}, c.opt.Node)
 	done := make(chan error, 1)
-	go func() { done <- probe(runCtx) }()
+	go func() { done <- probe(ctx) }()
 	select {
-	case err = <-done:
-	case <-runCtx.Done():
-		select {
-		case err = <-done:
-		case <-time.After(hangGracePeriod):
-			err = fmt.Errorf("%w, and cannot be cancelled", errTimeout)
-		}
+	case err := <-done:
+		return err
+	case <-time.After(timeout + hangGracePeriod):
+		return fmt.Errorf("%w, and cannot be cancelled", errTimeout)
 	}
-	switch {
-	case err == nil:
-		return Result{Known: true}
-	case isOver(ctx): // the run did not get its full timeout
-		return Result{}
-	}
-	return Result{Known: true, Failure: describeFailure(withTimeout(err, timeout)), Target: dialTarget(err)}
 }
 
 // isOver is like ctx.Err() != nil, but does not lag behind the deadline. A dial has its own timer for

@@ -116,10 +116,10 @@ func TestTrialTimeLimits(t *testing.T) {
 					t.Errorf("Try() took %v, want at most %v", took, limit)
 				}
 				time.Sleep(2 * time.Minute) // lets the run end
-				h.commands.mu.Lock()
-				defer h.commands.mu.Unlock()
-				if n := len(h.commands.locks); n != 0 {
-					t.Errorf("%d locks remain after the trial, want none", n)
+				h.gate.mu.Lock()
+				defer h.gate.mu.Unlock()
+				if n := len(h.gate.pauses) + len(h.gate.running); n != 0 {
+					t.Errorf("%d entries remain in the gate after the trial, want none", n)
 				}
 			})
 		})
@@ -147,6 +147,48 @@ func TestSlowTrialHarmsNoCheck(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		if wasKilled.Load() {
 			t.Error("the trial was cancelled with its request, want it to run until its own timeout")
+		}
+	})
+}
+
+// A trial that hangs pauses the check that it replaces only for as long as its request lasts.
+func TestHungTrialDoesNotHideFailure(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		doc := fsm.Document{Checks: []fsm.Check{scriptCheck("app", "/bin/check")}}
+		hang := func(ctx context.Context) error { <-ctx.Done(); return errTimeout }
+		h := start(t, doc, map[string]func(context.Context) error{"app": pass, "new": hang})
+		check := scriptCheck("new", "/bin/hangs")
+		check.Timeout = time.Minute
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+		h.Try(ctx, []Trial{{Check: check, Replaces: []string{"app"}}})
+		runs := h.runCount("app")
+		h.setProbe("app", fail)
+		time.Sleep(commitMargin / 2)
+		if n := h.runCount("app") - runs; n != 0 {
+			t.Errorf("%d runs began just after the trial, where the commit would kill them; want none", n)
+		}
+		time.Sleep(commitMargin)
+		if got := h.Current("app"); got.Failure.Text == "" {
+			t.Errorf("Current() = %+v soon after the request has ended, want the failure of the service", got)
+		}
+	})
+}
+
+// A check that is configured while its trial is in progress takes that trial as its first run.
+func TestCommittedCheckSharesItsTrial(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		slow := func(context.Context) error { time.Sleep(8 * time.Second); return nil }
+		h := start(t, fsm.Document{}, map[string]func(context.Context) error{"app": slow})
+		check := scriptCheck("app", "/bin/slow")
+		check.Interval, check.Timeout = time.Minute, time.Minute
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+		h.Try(ctx, []Trial{{Check: check}})
+		h.Update(fsm.Document{Checks: []fsm.Check{check}})
+		time.Sleep(4 * time.Second)
+		if got, runs := h.Current("app"), h.runCount("app"); got != (Result{Known: true}) || runs != 1 {
+			t.Errorf("after the end of the trial, Current() = %+v and the script has run %d times; want a pass and once", got, runs)
 		}
 	})
 }
