@@ -128,7 +128,7 @@ func TestFailoverProceedsAfterFailedStop(t *testing.T) {
 	}
 }
 
-// The old owner runs its health check during the stop hook, to distinguish a busy service from one that hangs.
+// The old owner runs its health check once the stop hook has failed, to distinguish a busy service from one that hangs.
 func TestHealthCheckDecidesAfterFailedStop(t *testing.T) {
 	t.Parallel()
 	const runTime = 800 * time.Millisecond
@@ -143,7 +143,7 @@ func TestHealthCheckDecidesAfterFailedStop(t *testing.T) {
 		"it passes":               {nil, core.RunPassed, core.RunPassed, slowHookTime, 0},
 		"it has failed earlier":   {nil, core.RunFailed, core.RunPassed, 0, 0},
 		"it fails":                {nil, core.RunPassed, core.RunFailed, slowHookTime, 1},
-		"it fails after the hook": {nil, core.RunPassed, core.RunFailed, 0, 1},
+		"it fails again":          {nil, core.RunFailed, core.RunFailed, 0, 1},
 		"it has a weight":         {weighted, core.RunPassed, core.RunFailed, slowHookTime, 1},
 		"it goes through the VIP": {throughVIP, core.RunPassed, core.RunFailed, slowHookTime, 0},
 	} {
@@ -156,16 +156,22 @@ func TestHealthCheckDecidesAfterFailedStop(t *testing.T) {
 			report := func(run core.RunOutcome, request uint64) {
 				c.n1.post(core.CheckResult{Check: serviceCheck, Pass: true, LastRun: run, Request: request})
 			}
+			wantOutage := tt.hookTime + slowHookTime
 			c.onRunCheck = func(h *host, run core.RunCheck) {
-				if h == c.n1 {
-					c.after(runTime, func() { report(tt.after, run.Gen) })
+				if h != c.n1 || !run.Unlimited {
+					return
 				}
+				if c.count("n1 backup fails") == 0 {
+					t.Error("n1 runs its health check before the stop hook has failed, want no extra run in an ordinary move")
+				}
+				wantOutage += runTime
+				c.after(runTime, func() { report(tt.after, run.Gen) })
 			}
 			c.behaviors["n1 backup"] = hookBehavior{tt.hookTime, hookFails}
 			report(tt.before, 0)
 			c.move("web", c.n2)
 			c.wantOwners(c.hosts[tt.owner])
-			c.wantDuration("the outage", c.lastOutage(), max(tt.hookTime, runTime)+slowHookTime)
+			c.wantDuration("the outage", c.lastOutage(), wantOutage)
 		})
 	}
 }

@@ -5,53 +5,61 @@ import (
 	"slices"
 
 	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
 )
 
 // A hangWatch finds out whether a service still works on the node that its group has just left. A service that
-// hangs also fails to stop, and a return to it would only prolong the outage. The health checks run at once, while
-// the stop hook does, so that their results are there when it fails.
+// hangs also fails to stop, and a return to it would only prolong the outage.
 type hangWatch struct {
-	gen      uint64           // of the core.RunCheck effects
-	deadline election.Instant // for the results
-	// lastRuns has the health checks that were asked to run, each with the outcome of its last run before the move.
-	lastRuns map[string]core.RunOutcome
+	checks   []watchedCheck
+	gen      uint64           // of the core.RunCheck effects; zero until requestRuns
+	deadline election.Instant // for their results
 }
 
-// watchForHang runs those of the group's health checks that have been passing, and should continue to without the VIPs.
-func (e *groupEnv) watchForHang() hangWatch {
-	w := hangWatch{gen: e.shared.NextGen(), lastRuns: map[string]core.RunOutcome{}}
+// A watchedCheck is a health check that was passing when the move began.
+type watchedCheck struct {
+	def     *fsm.Check
+	lastRun core.RunOutcome // as of then
+}
+
+// newHangWatch watches those of the group's health checks that pass, and should continue to without the VIPs.
+func (e *groupEnv) newHangWatch() (w hangWatch) {
 	isVIP := func(a netip.Addr) bool { return slices.Contains(e.def.Addrs(), a) }
 	for _, def := range e.comparableChecks() {
 		r := e.groups.healthChecks.results[def.Name]
-		if !r.Pass || r.LastRun == 0 || slices.ContainsFunc(def.LiteralTargets(), isVIP) {
-			continue
+		if r.Pass && r.LastRun != 0 && !slices.ContainsFunc(def.LiteralTargets(), isVIP) {
+			w.checks = append(w.checks, watchedCheck{def, r.LastRun})
 		}
-		w.lastRuns[def.Name] = r.LastRun
-		w.deadline = max(w.deadline, e.shared.Now.Add(2*def.Timeout)) // a run that is in progress must end first
-		e.shared.Emit(core.RunCheck{Check: def.Name, Gen: w.gen, Unlimited: true})
 	}
 	return w
 }
 
-// hasFailed reports whether the latest run of a health check has failed. A single failure before the move does not count.
-func (w *hangWatch) hasFailed(results map[string]core.CheckResult) bool {
-	for name, before := range w.lastRuns {
-		r := results[name]
-		isOld := r.Request < w.gen && r.LastRun == core.RunFailed && before == core.RunFailed
-		if r.LastRun.IsFailure() && !isOld {
-			return true
-		}
+// requestRuns runs the health checks once, unless it has already. The stop hook must have ended, because a run
+// could disturb it, or fail only because of it.
+func (w *hangWatch) requestRuns(s *core.NodeState) {
+	if w.gen != 0 {
+		return
 	}
-	return false
+	w.gen = s.NextGen()
+	for _, c := range w.checks {
+		w.deadline = max(w.deadline, s.Now.Add(2*c.def.Timeout)) // a run that is in progress must end first
+		s.Emit(core.RunCheck{Check: c.def.Name, Gen: w.gen, Unlimited: true})
+	}
 }
 
-// isPending reports whether a health check has yet to finish a run that began after the move, and still has time to.
+// hasFailed reports whether the latest run of a health check has failed. A single failure before the move does not count.
+func (w *hangWatch) hasFailed(results map[string]core.CheckResult) bool {
+	return slices.ContainsFunc(w.checks, func(c watchedCheck) bool {
+		r := results[c.def.Name]
+		hasRunAgain := w.gen != 0 && r.Request >= w.gen
+		isOld := !hasRunAgain && r.LastRun == core.RunFailed && c.lastRun == core.RunFailed
+		return r.LastRun.IsFailure() && !isOld
+	})
+}
+
+// isPending reports whether a result of requestRuns is missing, and may still arrive in time.
 func (w *hangWatch) isPending(now election.Instant, results map[string]core.CheckResult) bool {
-	for name := range w.lastRuns {
-		if results[name].Request < w.gen {
-			return now < w.deadline
-		}
-	}
-	return false
+	isMissing := func(c watchedCheck) bool { return results[c.def.Name].Request < w.gen }
+	return now < w.deadline && slices.ContainsFunc(w.checks, isMissing)
 }

@@ -61,7 +61,7 @@ func (r *returnRequest) onAssigned(isReplayed bool) {
 	}
 	if left.Reason.IsUnforced() && !isReplayed && r.hasBeforeActive() {
 		r.move.epoch = left.Epoch
-		r.move.hang = r.watchForHang()
+		r.move.hang = r.newHangWatch()
 		r.move.isPulled = before.Reason == fsm.ReasonStopFailed && left.Reason == fsm.ReasonAffinity
 	}
 }
@@ -87,6 +87,7 @@ func (r *returnRequest) updateAfterFailure() {
 		r.move = unforcedMove{}
 		return
 	}
+	r.move.hang.requestRuns(r.shared)
 	switch {
 	case r.move.until == 0 && r.move.hang.isPending(r.shared.Now, r.groups.healthChecks.results):
 		r.groups.awaitingRun[r.name] = r.groupEnv
