@@ -163,7 +163,7 @@ func (m *monitor) startAttempt(ctx context.Context, probe probe, scheduled bool)
 	}
 	m.attempt = a
 	m.c.runs.Go(func() {
-		a.result <- m.c.gate.runCheck(ctx, m.spec.check, func() error {
+		a.result <- m.c.gate.runCheck(ctx, m.spec, func() error {
 			hangTimer.Reset(m.timeout() + hangGracePeriod)
 			ctx, cancel := context.WithTimeout(ctx, m.timeout())
 			defer cancel()

@@ -75,14 +75,15 @@ func (c *Checker) Try(ctx context.Context, trials []Trial) []Result {
 // a script that is killed may leave a lock behind, on which every later run fails.
 func (c *Checker) runTrial(ctx context.Context, t Trial) Result {
 	timeout := max(t.Check.Timeout, minTimeout)
+	s := spec{check: t.Check, groups: t.Groups}
+	run := func(ctx context.Context) error { return c.probeOnce(ctx, s, timeout) }
 	var isKnown bool
 	var err error
 	if t.Check.Command == nil {
-		err = c.probeOnce(ctx, t, timeout)
+		err = run(ctx)
 		isKnown = err == nil || !isOver(ctx) // otherwise the run did not get its full timeout
 	} else {
-		isKnown, err = c.gate.runTrial(ctx, t, func() error { return c.probeOnce(c.lifetime, t, timeout) })
-		isKnown = isKnown && c.lifetime.Err() == nil
+		isKnown, err = c.gate.runTrial(ctx, c.lifetime, s, t.Replaces, run)
 	}
 	if !isKnown || err == nil {
 		return Result{Known: isKnown}
@@ -91,10 +92,10 @@ func (c *Checker) runTrial(ctx context.Context, t Trial) Result {
 }
 
 // probeOnce returns at most hangGracePeriod after the timeout, even if the run is stuck in the kernel.
-func (c *Checker) probeOnce(ctx context.Context, t Trial, timeout time.Duration) error {
+func (c *Checker) probeOnce(ctx context.Context, s spec, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	probe := c.makeProbe(spec{check: t.Check, groups: t.Groups}, c.opt.Node)
+	probe := c.makeProbe(s, c.opt.Node)
 	done := make(chan error, 1)
 	go func() { done <- probe(ctx) }()
 	select {

@@ -118,7 +118,7 @@ func TestTrialTimeLimits(t *testing.T) {
 				time.Sleep(2 * time.Minute) // lets the run end
 				h.gate.mu.Lock()
 				defer h.gate.mu.Unlock()
-				if n := len(h.gate.pauses) + len(h.gate.running); n != 0 {
+				if n := len(h.gate.turns); n != 0 {
 					t.Errorf("%d entries remain in the gate after the trial, want none", n)
 				}
 			})
@@ -189,6 +189,82 @@ func TestCommittedCheckSharesItsTrial(t *testing.T) {
 		time.Sleep(4 * time.Second)
 		if got, runs := h.Current("app"), h.runCount("app"); got != (Result{Known: true}) || runs != 1 {
 			t.Errorf("after the end of the trial, Current() = %+v and the script has run %d times; want a pass and once", got, runs)
+		}
+	})
+}
+
+// lockingScript returns a script that takes the given time, and fails if another such script holds isLocked.
+func lockingScript(isLocked *atomic.Bool, took time.Duration) func(context.Context) error {
+	return func(ctx context.Context) error {
+		if isLocked.Swap(true) {
+			return errors.New("locked")
+		}
+		defer isLocked.Store(false)
+		syncx.Sleep(ctx, took)
+		return ctx.Err()
+	}
+}
+
+// tryFor tries a check, and gives up after limit.
+func (h *harness) tryFor(t *testing.T, limit time.Duration, trial Trial) Result {
+	ctx, cancel := context.WithTimeout(t.Context(), limit)
+	defer cancel()
+	return h.Try(ctx, []Trial{trial})[0]
+}
+
+// The lock of a slow script outlasts a request that is refused or interrupted.
+func TestAbandonedTrialDoesNotFailCheck(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		check := scriptCheck("app", "/bin/slow")
+		check.Interval, check.Timeout = 5*time.Second, 5*time.Second
+		script := lockingScript(new(atomic.Bool), 3*time.Second)
+		h := start(t, fsm.Document{Checks: []fsm.Check{check}}, map[string]func(context.Context) error{"app": script})
+		check.Command = &fsm.CommandCheck{Argv: []string{"/bin/slow", "--new"}}
+		for range 20 { // at every phase of the schedule
+			time.Sleep(7300 * time.Millisecond)
+			h.tryFor(t, time.Second, Trial{Check: check})
+		}
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		if got := strings.Join(h.reported, "; "); got != "app true" {
+			t.Errorf("the configured check reported %q, want only a pass", got)
+		}
+	})
+}
+
+// A typo makes a script hang with its lock. The rollback must not be refused, and must end that run.
+func TestRollbackOfHungCheck(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var isLocked atomic.Bool
+		good, bad := scriptCheck("app", "/bin/check"), scriptCheck("app", "/bin/check", "typo")
+		bad.Timeout = time.Minute
+		h := start(t, document(good), map[string]func(context.Context) error{"app": lockingScript(&isLocked, 0)})
+		h.setProbe("app", lockingScript(&isLocked, time.Hour))
+		h.tryFor(t, 5*time.Second, Trial{Check: bad})
+		h.Update(document(bad))
+		time.Sleep(time.Second)
+		h.setProbe("app", lockingScript(&isLocked, 0))
+		if got := h.tryFor(t, 5*time.Second, Trial{Check: good}); got.Known {
+			t.Errorf("Try() of the earlier check = %+v while the hung run has the lock, want no result", got)
+		}
+		h.Update(document(good))
+		time.Sleep(2 * time.Second)
+		if got := h.Current("app"); got != (Result{Known: true}) {
+			t.Errorf("Current() = %+v after the rollback, want a pass", got)
+		}
+	})
+}
+
+func TestRepeatedTrialsDoNotStarveCheck(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		doc := fsm.Document{Checks: []fsm.Check{scriptCheck("app", "/bin/check")}}
+		h := start(t, doc, map[string]func(context.Context) error{"app": pass, "new": fail})
+		for time.Since(h.started) < 10*time.Second {
+			h.tryFor(t, 5*time.Second, Trial{Check: scriptCheck("new", "/bin/typo"), Replaces: []string{"app"}})
+			time.Sleep(commitMargin / 2)
+		}
+		if n := h.runCount("app"); n < 9 {
+			t.Errorf("a check with an interval of 1s ran %d times in 10s of trials, want at least 9", n)
 		}
 	})
 }

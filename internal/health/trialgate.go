@@ -5,10 +5,11 @@ import (
 	"reflect"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
-	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/util/mapsx"
+	"github.com/quorate/quorate/internal/util/syncx"
 )
 
 // commitMargin is how long after a trial the health checks that it replaces stay paused. The commit of the change
@@ -16,157 +17,139 @@ import (
 const commitMargin = 500 * time.Millisecond
 
 // A trialGate keeps the trial of a command from overlapping with a run of a health check that it would replace. A
-// script that takes a lock of its own would fail in one of the two. Other health checks are unaffected, because
-// they will overlap with the new one anyway. The zero value is ready to use.
+// script that takes a lock of its own would fail in one of the two. They take turns in the order of their arrival.
+// Other health checks are unaffected, because they will overlap with the new one anyway. The zero value is ready to use.
 type trialGate struct {
-	mu sync.Mutex
-	// The maps are keyed by the name of a health check.
-	runs    map[string]int         // the runs of the configured check that are in progress
-	pauses  map[string][]*trialRun // the trials for which the configured check is paused
-	running map[string]*trialRun   // the latest trial of that name, while it is in progress
-	changed chan struct{}          // closed at the next change; nil if no goroutine waits for one
+	mu    sync.Mutex
+	turns map[string][]*turn // by the name of a health check, oldest first
 }
 
-// A trialRun is the trial of one command.
-type trialRun struct {
-	check fsm.Check
-	done  chan struct{}
-	err   error // valid once done is closed
+// A turn is one run of a command, which may have yet to begin.
+type turn struct {
+	spec spec
+	done chan struct{} // closed once the run has ended, or will never begin
+
+	// The other fields are set only for a trial.
+	released chan struct{} // closed commitMargin after the end of the run or of its request, whichever is first
+	began    atomic.Pointer[time.Time]
+	cancel   context.CancelFunc
+	// The result, once done is closed. There is none if the run has not begun or was cancelled.
+	hasResult bool
+	err       error
 }
 
-// isRunOf reports whether the trial's result is also valid for check. t may be nil.
-func (t *trialRun) isRunOf(check fsm.Check) bool {
-	return t != nil && t.check.Name == check.Name && t.check.Timeout == check.Timeout &&
-		t.check.OwnerOnly == check.OwnerOnly && reflect.DeepEqual(t.check.Command, check.Command)
-}
-
-// result waits for the end of the trial.
-func (t *trialRun) result(ctx context.Context) error {
-	select {
-	case <-t.done:
-		return t.err
-	case <-ctx.Done():
-		return ctx.Err()
+// enter queues t for the named health checks, and returns the turns that are ahead of it.
+func (g *trialGate) enter(t *turn, names ...string) (ahead []*turn, leave func()) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, name := range names {
+		ahead = append(ahead, g.turns[name]...)
 	}
-}
-
-// runCheck calls run for a configured check once that is not paused. If the check has been configured while its
-// trial is still in progress, it returns the result of the trial instead.
-func (g *trialGate) runCheck(ctx context.Context, check fsm.Check, run func() error) error {
-	if check.Command == nil {
-		return run()
+	for _, name := range names {
+		mapsx.Set(&g.turns, name, append(g.turns[name], t))
 	}
-	var shared *trialRun
-	err := g.await(ctx, func() bool {
-		if t := g.running[check.Name]; t.isRunOf(check) {
-			shared = t
-			return true
-		}
-		isPaused := slices.ContainsFunc(g.pauses[check.Name], func(t *trialRun) bool { return !t.isRunOf(check) })
-		if !isPaused {
-			mapsx.Set(&g.runs, check.Name, g.runs[check.Name]+1)
-		}
-		return !isPaused
-	})
-	switch {
-	case err != nil:
-		return err
-	case shared != nil:
-		return shared.result(ctx)
-	}
-	defer g.update(func() {
-		if g.runs[check.Name]--; g.runs[check.Name] == 0 {
-			delete(g.runs, check.Name)
-		}
-	})
-	return run()
-}
-
-// runTrial pauses the health checks that the trial replaces, and calls run once their runs have ended. The pause
-// ends with ctx at the latest, so that a trial that hangs cannot hide a failure of the service. isKnown is false
-// if ctx has ended before the trial could begin.
-func (g *trialGate) runTrial(ctx context.Context, trial Trial, run func() error) (isKnown bool, _ error) {
-	t := &trialRun{check: trial.Check, done: make(chan struct{})}
-	replaced := append([]string{t.check.Name}, trial.Replaces...)
-	resume := g.pause(t, replaced)
-	defer resume()
-	defer context.AfterFunc(ctx, resume)()
-
-	var shared *trialRun
-	err := g.await(ctx, func() bool {
-		if earlier := g.running[t.check.Name]; earlier.isRunOf(t.check) {
-			shared = earlier
-			return true
-		}
-		isBusy := slices.ContainsFunc(replaced, func(name string) bool { return g.runs[name] > 0 })
-		if !isBusy {
-			mapsx.Set(&g.running, t.check.Name, t)
-		}
-		return !isBusy
-	})
-	switch {
-	case err != nil:
-		return false, err
-	case shared != nil:
-		err = shared.result(ctx)
-		return ctx.Err() == nil, err
-	}
-	t.err = run()
-	g.update(func() {
-		if g.running[t.check.Name] == t {
-			delete(g.running, t.check.Name)
-		}
-	})
-	close(t.done)
-	return true, t.err
-}
-
-// pause pauses the named health checks until commitMargin after the first call of resume.
-func (g *trialGate) pause(t *trialRun, names []string) (resume func()) {
-	g.update(func() {
+	return ahead, func() {
+		g.mu.Lock()
+		defer g.mu.Unlock()
 		for _, name := range names {
-			mapsx.Set(&g.pauses, name, append(g.pauses[name], t))
-		}
-	})
-	end := func() {
-		for _, name := range names {
-			g.pauses[name] = slices.DeleteFunc(g.pauses[name], func(other *trialRun) bool { return other == t })
-			if len(g.pauses[name]) == 0 {
-				delete(g.pauses, name)
+			g.turns[name] = slices.DeleteFunc(g.turns[name], func(other *turn) bool { return other == t })
+			if len(g.turns[name]) == 0 {
+				delete(g.turns, name)
 			}
 		}
 	}
-	return sync.OnceFunc(func() { time.AfterFunc(commitMargin, func() { g.update(end) }) })
 }
 
-// await calls try, with g.mu held, after each change until it returns true. It fails only if ctx is done.
-func (g *trialGate) await(ctx context.Context, try func() bool) error {
-	for ctx.Err() == nil {
-		g.mu.Lock()
-		if try() {
-			g.mu.Unlock()
-			return nil
-		}
-		if g.changed == nil {
-			g.changed = make(chan struct{})
-		}
-		changed := g.changed
-		g.mu.Unlock()
-		select {
-		case <-changed:
-		case <-ctx.Done():
+// runCheck calls run for a configured check once no trial is in the way. If the check has been configured while its
+// trial is still in progress, that trial becomes the run.
+func (g *trialGate) runCheck(ctx context.Context, s spec, run func() error) error {
+	if s.check.Command == nil {
+		return run()
+	}
+	t := &turn{spec: s, done: make(chan struct{})}
+	ahead, leave := g.enter(t, s.check.Name)
+	defer leave()
+	defer close(t.done)
+	for _, other := range ahead {
+		switch {
+		case other.released == nil: // a run of an earlier definition, which has been cancelled
+		case !other.isRunOf(s):
+			other.awaitEnd(ctx, s.check.Timeout)
+		case other.adopt(ctx):
+			return other.err
 		}
 	}
-	return ctx.Err()
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	return run()
 }
 
-// update calls change with g.mu held, and wakes the goroutines in await.
-func (g *trialGate) update(change func()) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	change()
-	if g.changed != nil {
-		close(g.changed)
-		g.changed = nil
+// isRunOf reports whether the result of the trial t is also valid for s.
+func (t *turn) isRunOf(s spec) bool {
+	a, b := t.spec.check, s.check
+	return a.Name == b.Name && a.Timeout == b.Timeout && a.OwnerOnly == b.OwnerOnly && t.spec.groups == s.groups &&
+		reflect.DeepEqual(a.Command, b.Command)
+}
+
+// adopt waits for the trial t if it is in progress, and reports whether that has given a result. If ctx ends first,
+// the trial is cancelled, as the health check's own run would be.
+func (t *turn) adopt(ctx context.Context) bool {
+	select {
+	case <-t.done:
+		return false
+	default:
+	}
+	defer context.AfterFunc(ctx, t.cancel)()
+	return await(ctx, t.done) && t.hasResult
+}
+
+// awaitEnd pauses a health check for the trial t. If the trial outlasts its request, the pause continues only for
+// as long as a run of the health check itself may take, so that a trial that hangs cannot hide a failure.
+func (t *turn) awaitEnd(ctx context.Context, timeout time.Duration) {
+	await(ctx, t.released)
+	if began := t.began.Load(); began != nil {
+		ctx, cancel := context.WithDeadline(ctx, began.Add(timeout))
+		defer cancel()
+		await(ctx, t.done)
+	}
+}
+
+// runTrial calls run in its turn among the runs of the trial's health check and of those in replaces. It returns
+// false if request ends before that. The context for run is derived from lifetime, and so outlasts the request.
+func (g *trialGate) runTrial(
+	request, lifetime context.Context, s spec, replaces []string, run func(context.Context) error,
+) (hasResult bool, _ error) {
+	ctx, cancel := context.WithCancel(lifetime)
+	defer cancel()
+	t := &turn{spec: s, done: make(chan struct{}), released: make(chan struct{}), cancel: cancel}
+	ahead, leave := g.enter(t, append([]string{s.check.Name}, replaces...)...)
+	defer close(t.done)
+	go func() {
+		await(request, t.done)
+		syncx.Sleep(lifetime, commitMargin)
+		close(t.released)
+		<-t.done
+		leave()
+	}()
+	for _, other := range ahead {
+		await(request, other.done)
+	}
+	if request.Err() != nil {
+		return false, nil
+	}
+	t.began.Store(new(time.Now()))
+	t.err = run(ctx)
+	t.hasResult = ctx.Err() == nil
+	return t.hasResult, t.err
+}
+
+// await waits until c is closed or ctx is done, and reports whether c was closed.
+func await(ctx context.Context, c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	case <-ctx.Done():
+		return false
 	}
 }
