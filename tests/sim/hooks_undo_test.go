@@ -131,21 +131,27 @@ func TestFailoverProceedsAfterFailedStop(t *testing.T) {
 // The old owner runs its health check once the stop hook has failed, to distinguish a busy service from one that hangs.
 func TestHealthCheckDecidesAfterFailedStop(t *testing.T) {
 	t.Parallel()
-	const runTime = 800 * time.Millisecond
+	const (
+		passed, failed = core.RunPassed, core.RunFailed
+		quick, slow    = 50 * time.Millisecond, 1500 * time.Millisecond
+	)
+	type runs = []core.RunOutcome
 	weighted := func(c *fsm.Check) { c.Weight = -10 }
 	throughVIP := func(c *fsm.Check) { c.Process, c.TCP = "", "10.0.0.200:80" }
 	for name, tt := range map[string]struct {
-		edit          func(*fsm.Check)
-		before, after core.RunOutcome
-		hookTime      time.Duration
-		owner         int
+		edit    func(*fsm.Check)
+		runs    runs // the first is from before the move, and the last repeats
+		runTime time.Duration
+		owner   int
+		delay   time.Duration // from the failure of the hook to the verdict
 	}{
-		"it passes":               {nil, core.RunPassed, core.RunPassed, slowHookTime, 0},
-		"it has failed earlier":   {nil, core.RunFailed, core.RunPassed, 0, 0},
-		"it fails":                {nil, core.RunPassed, core.RunFailed, slowHookTime, 1},
-		"it fails again":          {nil, core.RunFailed, core.RunFailed, 0, 1},
-		"it has a weight":         {weighted, core.RunPassed, core.RunFailed, slowHookTime, 1},
-		"it goes through the VIP": {throughVIP, core.RunPassed, core.RunFailed, slowHookTime, 0},
+		"it passes":               {nil, runs{passed, passed}, quick, 0, quick},
+		"it has failed earlier":   {nil, runs{failed, passed}, slow, 0, slow},
+		"it fails twice":          {nil, runs{passed, failed, failed, passed}, quick, 0, 450 * time.Millisecond},
+		"it keeps failing":        {nil, runs{passed, failed}, quick, 1, time.Second},
+		"it fails slowly":         {nil, runs{passed, failed}, slow, 1, slow},
+		"it has a weight":         {weighted, runs{passed, failed}, quick, 1, time.Second},
+		"it goes through the VIP": {throughVIP, runs{passed, failed}, quick, 0, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newHookCluster(t, func(e *Env) {
@@ -153,10 +159,10 @@ func TestHealthCheckDecidesAfterFailedStop(t *testing.T) {
 					tt.edit(&e.Document.Checks[0])
 				}
 			})
-			report := func(run core.RunOutcome, request uint64) {
-				c.n1.post(core.CheckResult{Check: serviceCheck, Pass: true, LastRun: run, Request: request})
+			report := func(request uint64) {
+				c.n1.post(core.CheckResult{Check: serviceCheck, Pass: true, LastRun: tt.runs[0], Request: request})
+				tt.runs = tt.runs[min(1, len(tt.runs)-1):]
 			}
-			wantOutage := tt.hookTime + slowHookTime
 			c.onRunCheck = func(h *host, run core.RunCheck) {
 				if h != c.n1 || !run.Unlimited {
 					return
@@ -164,14 +170,13 @@ func TestHealthCheckDecidesAfterFailedStop(t *testing.T) {
 				if c.count("n1 backup fails") == 0 {
 					t.Error("n1 runs its health check before the stop hook has failed, want no extra run in an ordinary move")
 				}
-				wantOutage += runTime
-				c.after(runTime, func() { report(tt.after, run.Gen) })
+				c.after(tt.runTime, func() { report(run.Gen) })
 			}
-			c.behaviors["n1 backup"] = hookBehavior{tt.hookTime, hookFails}
-			report(tt.before, 0)
+			c.failStop("n1")
+			report(0)
 			c.move("web", c.n2)
 			c.wantOwners(c.hosts[tt.owner])
-			c.wantDuration("the outage", c.lastOutage(), wantOutage)
+			c.wantDuration("the outage", c.lastOutage(), 2*slowHookTime+tt.delay)
 		})
 	}
 }

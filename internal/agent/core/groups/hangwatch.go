@@ -3,19 +3,31 @@ package groups
 import (
 	"net/netip"
 	"slices"
+	"time"
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 // A hangWatch finds out whether a service still works on the node that its group has just left. A service that
 // hangs also fails to stop, and a return to it would only prolong the outage.
 type hangWatch struct {
-	checks   []watchedCheck
-	gen      uint64           // of the core.RunCheck effects; zero until requestRuns
-	deadline election.Instant // for their results
+	checks []watchedCheck
+
+	// The other fields are zero until the stop hook has failed.
+	since     election.Instant
+	firstGen  uint64 // of the first core.RunCheck
+	nextRunAt election.Instant
 }
+
+// A single run can fail on a busy host. A health check therefore has hangRetryTime to pass, and is run again every
+// hangRetryInterval meanwhile.
+const (
+	hangRetryTime     = time.Second
+	hangRetryInterval = 200 * time.Millisecond
+)
 
 // A watchedCheck is a health check that was passing when the move began.
 type watchedCheck struct {
@@ -35,31 +47,41 @@ func (e *groupEnv) newHangWatch() (w hangWatch) {
 	return w
 }
 
-// requestRuns runs the health checks once, unless it has already. The stop hook must have ended, because a run
-// could disturb it, or fail only because of it.
-func (w *hangWatch) requestRuns(s *core.NodeState) {
-	if w.gen != 0 {
+// advance runs the health checks until they have passed. The stop hook must have ended, because a run could disturb
+// it, or fail only because of it. If there is no verdict yet, advance returns when to call it again at the latest.
+func (w *hangWatch) advance(s *core.NodeState, results map[string]core.CheckResult) (hangs bool, wakeAt election.Instant) {
+	if w.since == 0 {
+		w.since, w.firstGen = s.Now, s.NextGen()
+	}
+	unproven := slicesx.Filter(w.checks, func(c watchedCheck) bool {
+		r := results[c.def.Name]
+		return r.Request < w.firstGen || r.LastRun != core.RunPassed
+	})
+	if len(unproven) == 0 {
+		return false, 0
+	}
+	if retryUntil := w.since.Add(hangRetryTime); s.Now < retryUntil {
+		w.requestRuns(s, unproven)
+		return false, min(w.nextRunAt, retryUntil)
+	}
+	for _, c := range unproven {
+		r := results[c.def.Name]
+		// A single failure from before the move says nothing about the service now.
+		isOld := r.Request < w.firstGen && r.LastRun == core.RunFailed && c.lastRun == core.RunFailed
+		if r.LastRun.IsFailure() && !isOld {
+			return true, 0
+		}
+		wakeAt = max(wakeAt, w.since.Add(2*c.def.Timeout)) // a run that was in progress must end first
+	}
+	return false, core.IfFuture(s.Now, wakeAt)
+}
+
+func (w *hangWatch) requestRuns(s *core.NodeState, checks []watchedCheck) {
+	if s.Now < w.nextRunAt {
 		return
 	}
-	w.gen = s.NextGen()
-	for _, c := range w.checks {
-		w.deadline = max(w.deadline, s.Now.Add(2*c.def.Timeout)) // a run that is in progress must end first
-		s.Emit(core.RunCheck{Check: c.def.Name, Gen: w.gen, Unlimited: true})
+	w.nextRunAt = s.Now.Add(hangRetryInterval)
+	for _, c := range checks {
+		s.Emit(core.RunCheck{Check: c.def.Name, Gen: s.NextGen(), Unlimited: true})
 	}
-}
-
-// hasFailed reports whether the latest run of a health check has failed. A single failure before the move does not count.
-func (w *hangWatch) hasFailed(results map[string]core.CheckResult) bool {
-	return slices.ContainsFunc(w.checks, func(c watchedCheck) bool {
-		r := results[c.def.Name]
-		hasRunAgain := w.gen != 0 && r.Request >= w.gen
-		isOld := !hasRunAgain && r.LastRun == core.RunFailed && c.lastRun == core.RunFailed
-		return r.LastRun.IsFailure() && !isOld
-	})
-}
-
-// isPending reports whether a result of requestRuns is missing, and may still arrive in time.
-func (w *hangWatch) isPending(now election.Instant, results map[string]core.CheckResult) bool {
-	isMissing := func(c watchedCheck) bool { return results[c.def.Name].Request < w.gen }
-	return now < w.deadline && slices.ContainsFunc(w.checks, isMissing)
 }

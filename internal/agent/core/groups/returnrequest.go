@@ -82,26 +82,37 @@ func (r *returnRequest) update() {
 }
 
 func (r *returnRequest) updateAfterFailure() {
-	if reason := r.whyNotUndone(); reason != "" {
-		r.LogForGroup(core.Warn, "the service failed to stop, but the move is not undone", "reason", reason)
-		r.move = unforcedMove{}
-		return
-	}
-	r.move.hang.requestRuns(r.shared)
-	switch {
-	case r.move.until == 0 && r.move.hang.isPending(r.shared.Now, r.groups.healthChecks.results):
-		r.groups.awaitingRun[r.name] = r.groupEnv
-		r.WakeAt(r.move.hang.deadline)
+	switch reason := r.whyNotUndone(); {
+	case reason != "":
+		r.giveUp(reason)
 	case r.move.until == 0:
+		r.requestUnlessHung()
+	case r.move.term != r.shared.Leader.Term:
+		r.restartTimer()
+	}
+	r.WakeAt(r.move.until)
+}
+
+// requestUnlessHung makes the request once the health checks have shown that the service works.
+func (r *returnRequest) requestUnlessHung() {
+	switch hangs, wakeAt := r.move.hang.advance(r.shared, r.groups.healthChecks.results); {
+	case hangs:
+		r.giveUp("a health check has begun to fail, so the service may hang")
+	case wakeAt != 0:
+		r.groups.awaitingRun[r.name] = r.groupEnv
+		r.WakeAt(wakeAt)
+	default:
 		r.failure = r.service.Failure()
 		r.LogForGroup(core.Warn, "the service failed to stop; undoing the move", "hook", string(r.failure.Hook))
 		r.restartTimer()
 		r.shared.RenewSoon()
 		r.groups.leader.DecideSoon()
-	case r.move.term != r.shared.Leader.Term:
-		r.restartTimer()
 	}
-	r.WakeAt(r.move.until)
+}
+
+func (r *returnRequest) giveUp(reason string) {
+	r.LogForGroup(core.Warn, "the service failed to stop, but the move is not undone", "reason", reason)
+	r.move = unforcedMove{}
 }
 
 func (r *returnRequest) restartTimer() {
@@ -133,8 +144,6 @@ func (r *returnRequest) whyNotUndone() string {
 		return "the leader runs an older version"
 	case s.UnableReason(s.Now, s.Self.ID) != "", r.eligibility.isRuledOutAsOwner():
 		return "this node is ineligible"
-	case !r.isOwner() && r.move.hang.hasFailed(r.groups.healthChecks.results):
-		return "the latest run of a health check has failed, so the service may hang"
 	case r.hasStartedElsewhere():
 		return "another node has started the service"
 	case r.followsFailover():
