@@ -165,6 +165,7 @@ func (m *monitor) startAttempt(ctx context.Context, probe probe, scheduled bool)
 	m.c.runs.Go(func() {
 		a.result <- m.c.gate.runCheck(ctx, m.spec, func() error {
 			hangTimer.Reset(m.timeout() + hangGracePeriod)
+			defer hangTimer.Stop()
 			ctx, cancel := context.WithTimeout(ctx, m.timeout())
 			defer cancel()
 			return probe(ctx)

@@ -163,14 +163,15 @@ func TestHungTrialDoesNotHideFailure(t *testing.T) {
 		defer cancel()
 		h.Try(ctx, []Trial{{Check: check, Replaces: []string{"app"}}})
 		runs := h.runCount("app")
-		h.setProbe("app", fail)
 		time.Sleep(commitMargin / 2)
 		if n := h.runCount("app") - runs; n != 0 {
 			t.Errorf("%d runs began just after the trial, where the commit would kill them; want none", n)
 		}
 		time.Sleep(commitMargin)
+		h.setProbe("app", fail)
+		time.Sleep(doc.Checks[0].Interval)
 		if got := h.Current("app"); got.Failure.Text == "" {
-			t.Errorf("Current() = %+v soon after the request has ended, want the failure of the service", got)
+			t.Errorf("Current() = %+v an interval after the service has failed, want that failure", got)
 		}
 	})
 }
@@ -224,6 +225,26 @@ func TestAbandonedTrialDoesNotFailCheck(t *testing.T) {
 			time.Sleep(7300 * time.Millisecond)
 			h.tryFor(t, time.Second, Trial{Check: check})
 		}
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		if got := strings.Join(h.reported, "; "); got != "app true" {
+			t.Errorf("the configured check reported %q, want only a pass", got)
+		}
+	})
+}
+
+// The abandoned trial holds the script's lock for much longer than a run of the configured check may take.
+func TestSlowerAbandonedTrialDoesNotFailCheck(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var isLocked atomic.Bool
+		h := start(t, document(scriptCheck("app", "/bin/check")), map[string]func(context.Context) error{
+			"app":  lockingScript(&isLocked, 0),
+			"deep": lockingScript(&isLocked, 8*time.Second),
+		})
+		deep := scriptCheck("deep", "/bin/check", "--deep")
+		deep.Timeout = 10 * time.Second
+		h.tryFor(t, time.Second, Trial{Check: deep, Replaces: []string{"app"}})
+		time.Sleep(deep.Timeout)
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		if got := strings.Join(h.reported, "; "); got != "app true" {

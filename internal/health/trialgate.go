@@ -30,9 +30,10 @@ type turn struct {
 	done chan struct{} // closed once the run has ended, or will never begin
 
 	// The other fields are set only for a trial.
-	released chan struct{} // closed commitMargin after the end of the run or of its request, whichever is first
-	began    atomic.Pointer[time.Time]
-	cancel   context.CancelFunc
+	released   chan struct{} // closed commitMargin after the end of the run or of its request, whichever is first
+	began      atomic.Pointer[time.Time]
+	cancel     context.CancelFunc
+	isHarmless atomic.Bool // a health check that the trial replaces has passed while it was running
 	// The result, once done is closed. There is none if the run has not begun or was cancelled.
 	hasResult bool
 	err       error
@@ -70,11 +71,14 @@ func (g *trialGate) runCheck(ctx context.Context, s spec, run func() error) erro
 	ahead, leave := g.enter(t, s.check.Name)
 	defer leave()
 	defer close(t.done)
+	var leftovers []*turn // the trials that are still running, although their request has ended
 	for _, other := range ahead {
 		switch {
 		case other.released == nil: // a run of an earlier definition, which has been cancelled
 		case !other.isRunOf(s):
-			other.awaitEnd(ctx, s.check.Timeout)
+			if !other.awaitEnd(ctx, s.check.Timeout) {
+				leftovers = append(leftovers, other)
+			}
 		case other.adopt(ctx):
 			return other.err
 		}
@@ -82,7 +86,25 @@ func (g *trialGate) runCheck(ctx context.Context, s spec, run func() error) erro
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	return run()
+	return runAlongside(ctx, leftovers, run)
+}
+
+// runAlongside calls run while the trials are in progress. Until a run has passed alongside a trial, a failure may
+// be due to the trial's lock. The run is then repeated once that trial has ended.
+func runAlongside(ctx context.Context, trials []*turn, run func() error) error {
+	err := run()
+	isSuspect := false
+	for _, t := range trials {
+		if err == nil {
+			t.isHarmless.Store(true)
+		} else if !t.isHarmless.Load() {
+			isSuspect = await(ctx, t.done)
+		}
+	}
+	if isSuspect {
+		return run()
+	}
+	return err
 }
 
 // isRunOf reports whether the result of the trial t is also valid for s.
@@ -95,23 +117,32 @@ func (t *turn) isRunOf(s spec) bool {
 // adopt waits for the trial t if it is in progress, and reports whether that has given a result. If ctx ends first,
 // the trial is cancelled, as the health check's own run would be.
 func (t *turn) adopt(ctx context.Context) bool {
-	select {
-	case <-t.done:
+	if t.isDone() {
 		return false
-	default:
 	}
 	defer context.AfterFunc(ctx, t.cancel)()
 	return await(ctx, t.done) && t.hasResult
 }
 
-// awaitEnd pauses a health check for the trial t. If the trial outlasts its request, the pause continues only for
-// as long as a run of the health check itself may take, so that a trial that hangs cannot hide a failure.
-func (t *turn) awaitEnd(ctx context.Context, timeout time.Duration) {
+// awaitEnd pauses a health check for the trial t, and reports whether t has ended. If the trial outlasts its request,
+// the pause continues only for as long as a run of the health check itself may take, so that a trial that hangs
+// cannot hide a failure.
+func (t *turn) awaitEnd(ctx context.Context, timeout time.Duration) bool {
 	await(ctx, t.released)
 	if began := t.began.Load(); began != nil {
 		ctx, cancel := context.WithDeadline(ctx, began.Add(timeout))
 		defer cancel()
 		await(ctx, t.done)
+	}
+	return t.isDone()
+}
+
+func (t *turn) isDone() bool {
+	select {
+	case <-t.done:
+		return true
+	default:
+		return false
 	}
 }
 
