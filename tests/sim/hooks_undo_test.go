@@ -163,6 +163,7 @@ func TestHealthCheckDecidesAfterFailedStop(t *testing.T) {
 				c.n1.post(core.CheckResult{Check: serviceCheck, Pass: true, LastRun: tt.runs[0], Request: request})
 				tt.runs = tt.runs[min(1, len(tt.runs)-1):]
 			}
+			isRunning := false
 			c.onRunCheck = func(h *host, run core.RunCheck) {
 				if h != c.n1 || !run.Unlimited {
 					return
@@ -170,7 +171,14 @@ func TestHealthCheckDecidesAfterFailedStop(t *testing.T) {
 				if c.count("n1 backup fails") == 0 {
 					t.Error("n1 runs its health check before the stop hook has failed, want no extra run in an ordinary move")
 				}
-				c.after(tt.runTime, func() { report(run.Gen) })
+				if isRunning {
+					t.Error("n1 requests a run of its health check before the last has ended, want one at a time")
+				}
+				isRunning = true
+				c.after(tt.runTime, func() {
+					isRunning = false
+					report(run.Gen)
+				})
 			}
 			c.failStop("n1")
 			report(0)

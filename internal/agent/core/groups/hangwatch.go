@@ -14,16 +14,15 @@ import (
 // A hangWatch finds out whether a service still works on the node that its group has just left. A service that
 // hangs also fails to stop, and a return to it would only prolong the outage.
 type hangWatch struct {
-	checks []watchedCheck
+	checks []*watchedCheck
 
 	// The other fields are zero until the stop hook has failed.
-	since     election.Instant
-	firstGen  uint64 // of the first core.RunCheck
-	nextRunAt election.Instant
+	since    election.Instant
+	firstGen uint64 // lower than that of every core.RunCheck
 }
 
-// A single run can fail on a busy host. A health check therefore has hangRetryTime to pass, and is run again every
-// hangRetryInterval meanwhile.
+// A single run can fail on a busy host. A health check therefore has hangRetryTime to pass, and is run again after each
+// failure meanwhile, at most once per hangRetryInterval.
 const (
 	hangRetryTime     = time.Second
 	hangRetryInterval = 200 * time.Millisecond
@@ -33,6 +32,9 @@ const (
 type watchedCheck struct {
 	def     *fsm.Check
 	lastRun core.RunOutcome // as of then
+
+	gen       uint64 // of the latest core.RunCheck; zero before the first
+	nextRunAt election.Instant
 }
 
 // newHangWatch watches those of the group's health checks that pass, and should continue to without the VIPs.
@@ -41,7 +43,7 @@ func (e *groupEnv) newHangWatch() (w hangWatch) {
 	for _, def := range e.comparableChecks() {
 		r := e.groups.healthChecks.results[def.Name]
 		if r.Pass && r.LastRun != 0 && !slices.ContainsFunc(def.LiteralTargets(), isVIP) {
-			w.checks = append(w.checks, watchedCheck{def, r.LastRun})
+			w.checks = append(w.checks, &watchedCheck{def: def, lastRun: r.LastRun})
 		}
 	}
 	return w
@@ -53,7 +55,7 @@ func (w *hangWatch) advance(s *core.NodeState, results map[string]core.CheckResu
 	if w.since == 0 {
 		w.since, w.firstGen = s.Now, s.NextGen()
 	}
-	unproven := slicesx.Filter(w.checks, func(c watchedCheck) bool {
+	unproven := slicesx.Filter(w.checks, func(c *watchedCheck) bool {
 		r := results[c.def.Name]
 		return r.Request < w.firstGen || r.LastRun != core.RunPassed
 	})
@@ -61,8 +63,11 @@ func (w *hangWatch) advance(s *core.NodeState, results map[string]core.CheckResu
 		return false, 0
 	}
 	if retryUntil := w.since.Add(hangRetryTime); s.Now < retryUntil {
-		w.requestRuns(s, unproven)
-		return false, min(w.nextRunAt, retryUntil)
+		wakeAt = retryUntil
+		for _, c := range unproven {
+			wakeAt = core.Earliest(wakeAt, c.requestRun(s, results[c.def.Name]))
+		}
+		return false, wakeAt
 	}
 	for _, c := range unproven {
 		r := results[c.def.Name]
@@ -76,12 +81,16 @@ func (w *hangWatch) advance(s *core.NodeState, results map[string]core.CheckResu
 	return false, core.IfFuture(s.Now, wakeAt)
 }
 
-func (w *hangWatch) requestRuns(s *core.NodeState, checks []watchedCheck) {
-	if s.Now < w.nextRunAt {
-		return
+// requestRun runs the health check, whose latest result is r, or returns when it may. It makes one request at a time,
+// because a run that was left over would coincide with the before_active hook.
+func (c *watchedCheck) requestRun(s *core.NodeState, r core.CheckResult) (wakeAt election.Instant) {
+	switch {
+	case r.Request < c.gen:
+	case s.Now < c.nextRunAt:
+		return c.nextRunAt
+	default:
+		c.gen, c.nextRunAt = s.NextGen(), s.Now.Add(hangRetryInterval)
+		s.Emit(core.RunCheck{Check: c.def.Name, Gen: c.gen, Unlimited: true})
 	}
-	w.nextRunAt = s.Now.Add(hangRetryInterval)
-	for _, c := range checks {
-		s.Emit(core.RunCheck{Check: c.def.Name, Gen: s.NextGen(), Unlimited: true})
-	}
+	return 0
 }
