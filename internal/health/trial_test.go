@@ -151,27 +151,67 @@ func TestSlowTrialHarmsNoCheck(t *testing.T) {
 	})
 }
 
-// A trial that hangs pauses the check that it replaces only for as long as its request lasts.
-func TestHungTrialDoesNotHideFailure(t *testing.T) {
+// A trial that hangs pauses the check that it replaces for as long as a hung run of the committed check would last.
+func TestHungTrialPausesCheckUntilItsTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		doc := fsm.Document{Checks: []fsm.Check{scriptCheck("app", "/bin/check")}}
-		hang := func(ctx context.Context) error { <-ctx.Done(); return errTimeout }
-		h := start(t, doc, map[string]func(context.Context) error{"app": pass, "new": hang})
+		doc := document(scriptCheck("app", "/bin/check"))
+		h := start(t, doc, map[string]func(context.Context) error{"app": pass, "new": waitForTimeout})
 		check := scriptCheck("new", "/bin/hangs")
-		check.Timeout = time.Minute
-		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
-		defer cancel()
-		h.Try(ctx, []Trial{{Check: check, Replaces: []string{"app"}}})
+		check.Timeout = 8 * time.Second
+		h.tryFor(t, 5*time.Second, Trial{Check: check, Replaces: []string{"app"}})
+		h.setProbe("app", fail)
 		runs := h.runCount("app")
-		time.Sleep(commitMargin / 2)
+		time.Sleep(check.Timeout + commitMargin/2 - time.Since(h.started))
 		if n := h.runCount("app") - runs; n != 0 {
-			t.Errorf("%d runs began just after the trial, where the commit would kill them; want none", n)
+			t.Errorf("%d runs began during or just after the trial, where a commit would kill them; want none", n)
 		}
 		time.Sleep(commitMargin)
-		h.setProbe("app", fail)
-		time.Sleep(doc.Checks[0].Interval)
 		if got := h.Current("app"); got.Failure.Text == "" {
-			t.Errorf("Current() = %+v an interval after the service has failed, want that failure", got)
+			t.Errorf("Current() = %+v after the trial has timed out, want the failure of the service", got)
+		}
+	})
+}
+
+// The user interrupts a change whose script hangs with its lock, and then applies the right one.
+func TestLaterChangeEndsAbandonedTrial(t *testing.T) {
+	for name, tc := range map[string]struct {
+		before     []fsm.Check
+		bad, fixed string
+	}{
+		"changed": {[]fsm.Check{scriptCheck("app", "/bin/check")}, "app", "app"},
+		"renamed": {[]fsm.Check{scriptCheck("app", "/bin/check")}, "bad", "fixed"},
+		"new":     {nil, "app", "app"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var isLocked atomic.Bool
+				h := start(t, document(tc.before...), map[string]func(context.Context) error{"app": pass})
+				bad := scriptCheck(tc.bad, "/bin/check", "typo")
+				bad.Timeout = time.Minute
+				h.setProbe(tc.bad, lockingScript(&isLocked, time.Hour))
+				h.tryFor(t, time.Second, Trial{Check: bad, Replaces: []string{"app"}})
+
+				fixed := scriptCheck(tc.fixed, "/bin/check", "right")
+				h.setProbe(tc.fixed, lockingScript(&isLocked, 0))
+				h.tryFor(t, 5*time.Second, Trial{Check: fixed, Replaces: []string{"app"}})
+				h.Update(document(fixed))
+				time.Sleep(2 * fixed.Interval)
+				if got := h.Current(tc.fixed); got != (Result{Known: true}) {
+					t.Errorf("Current() = %+v two intervals after the second change, want a pass", got)
+				}
+			})
+		})
+	}
+}
+
+// Another change of the same health check is committed meanwhile. A missing result would count as a pass.
+func TestConcurrentChangeDoesNotEndTrial(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		failSlowly := func(ctx context.Context) error { syncx.Sleep(ctx, 500*time.Millisecond); return fail(ctx) }
+		h := start(t, fsm.Document{}, map[string]func(context.Context) error{"app": failSlowly})
+		time.AfterFunc(100*time.Millisecond, func() { h.Update(document(scriptCheck("app", "/bin/check"))) })
+		if got := h.tryFor(t, 5*time.Second, Trial{Check: scriptCheck("app", "/bin/typo")}); got.Failure.Text == "" {
+			t.Errorf("Try() = %+v, want the failure", got)
 		}
 	})
 }
@@ -233,24 +273,28 @@ func TestAbandonedTrialDoesNotFailCheck(t *testing.T) {
 	})
 }
 
-// The abandoned trial holds the script's lock for much longer than a run of the configured check may take.
+// The abandoned trial holds the script's lock for much longer than a run of the configured check may take. It may
+// take the lock so late that the configured check could have passed beside it before.
 func TestSlowerAbandonedTrialDoesNotFailCheck(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var isLocked atomic.Bool
-		h := start(t, document(scriptCheck("app", "/bin/check")), map[string]func(context.Context) error{
-			"app":  lockingScript(&isLocked, 0),
-			"deep": lockingScript(&isLocked, 8*time.Second),
+	for _, lockAfter := range []time.Duration{0, 3 * time.Second} {
+		t.Run(fmt.Sprint("lock after ", lockAfter), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var isLocked atomic.Bool
+				h := start(t, document(scriptCheck("app", "/bin/check")), map[string]func(context.Context) error{
+					"app": lockingScript(&isLocked, 0),
+					"deep": func(ctx context.Context) error {
+						time.Sleep(lockAfter)
+						return lockingScript(&isLocked, 6*time.Second)(ctx)
+					},
+				})
+				deep := scriptCheck("deep", "/bin/check", "--deep")
+				deep.Timeout = 10 * time.Second
+				h.tryFor(t, time.Second, Trial{Check: deep, Replaces: []string{"app"}})
+				time.Sleep(deep.Timeout)
+				h.expectReports(t, "app true")
+			})
 		})
-		deep := scriptCheck("deep", "/bin/check", "--deep")
-		deep.Timeout = 10 * time.Second
-		h.tryFor(t, time.Second, Trial{Check: deep, Replaces: []string{"app"}})
-		time.Sleep(deep.Timeout)
-		h.mu.Lock()
-		defer h.mu.Unlock()
-		if got := strings.Join(h.reported, "; "); got != "app true" {
-			t.Errorf("the configured check reported %q, want only a pass", got)
-		}
-	})
+	}
 }
 
 // A typo makes a script hang with its lock. The rollback must not be refused, and must end that run.

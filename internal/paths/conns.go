@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorate/quorate/election/peerlink"
 	"github.com/quorate/quorate/internal/paths/pathstate"
+	"github.com/quorate/quorate/internal/util/syncx"
 )
 
 // An attempt is the result of dialling or accepting on one path.
@@ -93,7 +94,7 @@ func (t *Transport) Listen(at netip.AddrPort) (net.Listener, error) {
 func (t *Transport) acceptLoop(l net.Listener, path pathstate.Path, done <-chan struct{}) {
 	for {
 		c, err := l.Accept()
-		if err != nil && isClosed(done) {
+		if err != nil && syncx.IsClosed(done) {
 			return
 		}
 		if a := (attempt{path, c, err}); !a.offer(t.accepted, done) {

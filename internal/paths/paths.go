@@ -15,6 +15,7 @@ import (
 	"github.com/quorate/quorate/election/peerlink"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/paths/pathstate"
+	"github.com/quorate/quorate/internal/util/syncx"
 )
 
 // Config configures a Transport. All fields are required, and the functions must not block.
@@ -119,7 +120,7 @@ func (t *Transport) Lookup(node netip.AddrPort) (e pathstate.Entry, state pathst
 }
 
 func (t *Transport) peerLocked(node netip.AddrPort) *peer {
-	if !t.second.address.IsValid() || isClosed(t.closed) {
+	if !t.second.address.IsValid() || syncx.IsClosed(t.closed) {
 		return nil
 	}
 	return t.peers[node]

@@ -8,6 +8,7 @@ import (
 	"github.com/quorate/quorate/election/gossip"
 	"github.com/quorate/quorate/election/peerlink"
 	"github.com/quorate/quorate/internal/paths/pathstate"
+	"github.com/quorate/quorate/internal/util/syncx"
 )
 
 // Sockets opens the sockets of a node. The addresses need not be assigned to the host yet.
@@ -62,7 +63,7 @@ func (t *Transport) Bind(addr netip.Addr) (err error) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if isClosed(t.closed) {
+	if syncx.IsClosed(t.closed) {
 		return errors.Join(net.ErrClosed, b.close())
 	}
 	go t.acceptLoop(b.listener, pathstate.Second, t.closed)
@@ -75,20 +76,11 @@ func (t *Transport) Bind(addr netip.Addr) (err error) {
 func (t *Transport) Close() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if isClosed(t.closed) {
+	if syncx.IsClosed(t.closed) {
 		return nil
 	}
 	close(t.closed)
 	return t.second.close()
-}
-
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
 }
 
 func (t *Transport) currentBinding() binding {

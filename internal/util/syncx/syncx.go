@@ -46,6 +46,16 @@ func (m ChanMutex) TryLock() bool {
 // Unlock unlocks m, which must be locked.
 func (m ChanMutex) Unlock() { <-m }
 
+// IsClosed reports whether c, on which nothing is ever sent, has been closed.
+func IsClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
 // Sleep waits until d has elapsed or ctx is done. It returns false if ctx is done.
 func Sleep(ctx context.Context, d time.Duration) bool {
 	select {
