@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/quorate/quorate/internal/util/mapsx"
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
@@ -21,26 +22,51 @@ func (r Reason) SuspendsPreemption() bool { return r == ReasonMove || r == Reaso
 // A waiver lists the operator's choices that would keep a group from a node, but do not apply.
 type waiver struct{ drain, zeroPriority bool }
 
+// An exemption is the waiver of one group on a node to which it, or a group that it must be together with, has returned.
+type exemption struct {
+	group, root int // indexes in Document.Groups; see Document.AffinityRoots
+	node        InstanceID
+	waiver
+	isSplit bool // another of the groups that must be together has returned to another node
+}
+
+// exemptions returns the exemptions of all groups, in no particular order.
+func (s *State) exemptions() (all []exemption) {
+	if !s.hasReturns() {
+		return nil
+	}
+	roots := s.Document.AffinityRoots()
+	latest := map[int]map[InstanceID]Assignment{} // by root, the latest return to each node
+	for g, root := range roots {
+		a := s.Assignments[s.Document.Groups[g].Name]
+		if onNode := latest[root]; a.Reason == ReasonStopFailed && a.Epoch > onNode[a.Owner].Epoch {
+			mapsx.Set(&onNode, a.Owner, a)
+			latest[root] = onNode
+		}
+	}
+	past := pastGroups{}
+	for g, root := range roots {
+		for node, a := range latest[root] {
+			w := waiver{drain: s.wasDrainedSince(a), zeroPriority: s.wasExcludedSince(a, &s.Document.Groups[g], past)}
+			all = append(all, exemption{group: g, root: root, node: node, waiver: w, isSplit: len(latest[root]) > 1})
+		}
+	}
+	return all
+}
+
 // KeptGroups returns the groups that stay on a node on which the operator does not want them, because they or
 // one that they must be together with has returned there. The value is ReasonDrain for a drained node, which
 // only the returned groups have, and ReasonConfigChanged for priority 0.
 func (s *State) KeptGroups() map[string]Reason {
 	kept := map[string]Reason{}
-	if !s.hasReturns() {
-		return kept
-	}
-	past := pastGroups{}
-	for _, set := range s.Document.AffinitySets() {
-		returns := s.latestReturns(set)
-		for _, g := range set {
-			a := s.Assignments[g.Name]
-			switch latest, ok := returns[a.Owner]; {
-			case !ok:
-			case a.Reason == ReasonStopFailed && s.wasDrainedSince(latest):
-				kept[g.Name] = ReasonDrain
-			case s.wasExcludedSince(latest, g, past):
-				kept[g.Name] = ReasonConfigChanged
-			}
+	for _, e := range s.exemptions() {
+		name := s.Document.Groups[e.group].Name
+		switch a := s.Assignments[name]; {
+		case a.Owner != e.node:
+		case e.drain && a.Reason == ReasonStopFailed:
+			kept[name] = ReasonDrain
+		case e.zeroPriority:
+			kept[name] = ReasonConfigChanged
 		}
 	}
 	return kept
@@ -53,17 +79,6 @@ func (s *State) hasReturns() bool {
 		}
 	}
 	return false
-}
-
-// latestReturns returns, for each node to which some of the groups have returned, the latest of those assignments.
-func (s *State) latestReturns(groups []*Group) map[InstanceID]Assignment {
-	latest := map[InstanceID]Assignment{}
-	for _, g := range groups {
-		if a := s.Assignments[g.Name]; a.Reason == ReasonStopFailed && a.Epoch > latest[a.Owner].Epoch {
-			latest[a.Owner] = a
-		}
-	}
-	return latest
 }
 
 // RenewDrain returns the assignments after which Place retries to move the groups that a drained node has kept.
@@ -114,37 +129,19 @@ func (past pastGroups) of(s *State, revision uint64) map[string]*Group {
 	return past[revision]
 }
 
-// findReturned fills in p.waivers and p.heldApart for every set of groups that must be together and
-// contains a returned group.
-func (p *plan) findReturned(sets [][]int) {
-	if !p.state.hasReturns() {
-		return
-	}
-	p.waivers, p.heldApart = map[groupOnNode]waiver{}, map[int]bool{}
-	past := pastGroups{}
-	for _, set := range sets {
-		returns := p.state.latestReturns(slicesx.Map(set, func(g int) *Group { return &p.groups[g] }))
-		if len(returns) > 1 { // whichever group followed the other would have to return again
-			p.heldApart[set[0]] = true
-		}
-		for id, latest := range returns {
-			if n, isMember := p.nodeIndex[id]; isMember {
-				p.addWaivers(set, n, latest, past)
-			}
-		}
-	}
-}
-
-// addWaivers lets the groups in set stay on node n, or follow the one that the assignment latest has returned there.
-func (p *plan) addWaivers(set []int, n int, latest Assignment, past pastGroups) {
-	wasDrained := p.state.wasDrainedSince(latest)
-	for _, g := range set {
-		wasExcluded := p.state.wasExcludedSince(latest, &p.groups[g], past)
+// findReturned fills in p.waivers and p.heldApart, so that groups stay on the node to which they have returned, and
+// those that must be together with them follow.
+func (p *plan) findReturned() {
+	for _, e := range p.state.exemptions() {
+		n, isMember := p.nodeIndex[e.node]
 		// Priority 0 is waived only to undo its own effect. It never brings a group to a new node.
-		wasThere := p.owner(g) == n || p.assignment(g).Reason == ReasonConfigChanged
-		p.waivers[groupOnNode{g, n}] = waiver{drain: wasDrained, zeroPriority: wasExcluded && wasThere}
-		if wasExcluded && !wasThere {
-			p.heldApart[set[0]] = true
+		wasThere := p.owner(e.group) == n || p.assignment(e.group).Reason == ReasonConfigChanged
+		cannotFollow := isMember && e.zeroPriority && !wasThere
+		if e.isSplit || cannotFollow { // of two returned groups, the one that followed would have to return again
+			mapsx.Set(&p.heldApart, e.root, true)
+		}
+		if isMember {
+			mapsx.Set(&p.waivers, groupOnNode{e.group, n}, waiver{drain: e.drain, zeroPriority: e.zeroPriority && wasThere})
 		}
 	}
 }
