@@ -333,7 +333,8 @@ func TestAddressLeavesBesideFormerGroup(t *testing.T) {
 
 // A fault hook that only notifies leaves the address to the backup hook, which can run much later.
 func TestAddressLeavesWithBackupAfterFault(t *testing.T) {
-	c := newSharedLinkHost(t, fsm.Hooks{Active: []string{"/start"}, Backup: []string{"/stop"}, Fault: []string{"/page"}}, fsm.TrackedInterface{Interface: "eth2"})
+	hooks := fsm.Hooks{Active: []string{"/start"}, Backup: []string{"/stop"}, Fault: []string{"/page"}}
+	c := newSharedLinkHost(t, hooks, fsm.TrackedInterface{Interface: "eth2"})
 	step := func(d time.Duration, want core.Hook) {
 		c.finishHooks()
 		c.Advance(d)
