@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -29,6 +30,8 @@ const (
 	maxTrialTime = 5 * time.Second
 	// commitReserve is the part of the request's time limit that a trial leaves for the commit.
 	commitReserve = 2 * time.Second
+	// idleNodeTime is how long a change waits for a node that has nothing to try.
+	idleNodeTime = 250 * time.Millisecond
 	// trialReplyTime is how much earlier a node stops waiting for its trials, so that its other results arrive in time.
 	trialReplyTime = 500 * time.Millisecond
 
@@ -44,13 +47,14 @@ const (
 
 // A CheckRunner runs this node's health checks; see health.Checker.
 type CheckRunner interface {
-	Try(context.Context, []health.Trial) []health.Result
+	Try(ctx context.Context, part string, trials []health.Trial) []health.Result
 	Current(check string) health.Result
 }
 
 // A trialRequest asks a member for the results of health checks and tracked interfaces. It travels in
 // the Doctor call. An older release ignores it, and rejects the call for lack of a nonce.
 type trialRequest struct {
+	Part    string             `json:"part,omitempty"` // the part of the configuration that the user has submitted
 	Queries []checktrial.Query `json:"queries"`
 	Limit   time.Duration      `json:"limit"` // how long the trials may take, in nanoseconds
 }
@@ -72,9 +76,15 @@ func tryChecks(
 	defer cancel()
 	var mu sync.Mutex
 	results := map[string][]checktrial.Result{}
-	forEachParallel(plan.Nodes, func(n *checktrial.Node) {
-		req := trialRequest{Queries: truncateQueries(n.Queries), Limit: limit - trialReplyTime}
-		answer, err := ask(trialCtx, n.Instance, req)
+	forEachParallel(slices.Concat(plan.Nodes, idleNodes(plan, st)), func(n *checktrial.Node) {
+		nodeCtx := trialCtx
+		if len(n.Queries) == 0 {
+			var cancel context.CancelFunc
+			nodeCtx, cancel = context.WithTimeout(trialCtx, idleNodeTime)
+			defer cancel()
+		}
+		req := trialRequest{Part: after.Part, Queries: truncateQueries(n.Queries), Limit: limit - trialReplyTime}
+		answer, err := ask(nodeCtx, n.Instance, req)
 		if err != nil {
 			return // the verdict warns of the missing results
 		}
@@ -90,6 +100,18 @@ func tryChecks(
 		return nil, outageError(verdict.Outages)
 	}
 	return verdict.Warnings, nil
+}
+
+// idleNodes returns the running members for which the plan has no queries. They get an empty request, which cancels
+// the commands that an interrupted or refused change has left running, so that their health checks resume.
+func idleNodes(plan *checktrial.Plan, st nodestatus.Status) (idle []*checktrial.Node) {
+	for _, m := range st.Members {
+		isAsked := slices.ContainsFunc(plan.Nodes, func(n *checktrial.Node) bool { return n.Name == m.Name })
+		if m.Alive && m.Role == fsm.Member.String() && !isAsked {
+			idle = append(idle, &checktrial.Node{Name: m.Name, Instance: m.Instance})
+		}
+	}
+	return idle
 }
 
 // truncateQueries returns as many queries as fit into one request.
@@ -146,16 +168,19 @@ func (n *Node) runTrial(ctx context.Context, req trialRequest) ([]checktrial.Res
 	}
 	ctx, cancel := context.WithTimeout(ctx, min(req.Limit, maxTrialTime))
 	defer cancel()
-	st, err := n.Agent.Status(ctx)
-	if err != nil {
-		return nil, err
+	var st nodestatus.Status
+	if slices.ContainsFunc(req.Queries, func(q checktrial.Query) bool { return q.ServiceOf != "" }) {
+		var err error
+		if st, err = n.Agent.Status(ctx); err != nil {
+			return nil, err
+		}
 	}
-	return answerQueries(ctx, req.Queries, st, n.Checks, n.tryInterface), nil
+	return answerQueries(ctx, req, st, n.Checks, n.tryInterface), nil
 }
 
-// answerQueries returns the results of a member whose status is st.
+// answerQueries returns the results of a member whose status is st. Only owner-only health checks need st.
 func answerQueries(
-	ctx context.Context, queries []checktrial.Query, st nodestatus.Status,
+	ctx context.Context, req trialRequest, st nodestatus.Status,
 	checks CheckRunner, tryInterface func(name string) checktrial.Result,
 ) []checktrial.Result {
 	hasStarted := map[string]bool{}
@@ -163,10 +188,10 @@ func answerQueries(
 		v := &st.VIPs[i]
 		hasStarted[v.Name] = v.Held && v.PendingHook == "" && v.ProblemCode != nodestatus.CodeStartPeriod
 	}
-	results := make([]checktrial.Result, len(queries))
+	results := make([]checktrial.Result, len(req.Queries))
 	var trials []health.Trial
-	var positions []int // of trials in queries
-	for i, q := range queries {
+	var positions []int // of trials in req.Queries
+	for i, q := range req.Queries {
 		switch {
 		case q.ServiceOf != "" && !hasStarted[q.ServiceOf]:
 		case q.Run != nil:
@@ -178,7 +203,7 @@ func answerQueries(
 			results[i] = tryInterface(q.Interface)
 		}
 	}
-	for i, r := range checks.Try(ctx, trials) {
+	for i, r := range checks.Try(ctx, req.Part, trials) {
 		results[positions[i]] = toTrialResult(r)
 	}
 	truncateReasons(results)

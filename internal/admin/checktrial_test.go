@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -33,7 +34,7 @@ func (f failingChecks) Current(string) health.Result {
 	return health.Result{Known: true, Failure: nodestatus.Failure{Text: string(f)}}
 }
 
-func (f failingChecks) Try(_ context.Context, trials []health.Trial) []health.Result {
+func (f failingChecks) Try(_ context.Context, _ string, trials []health.Trial) []health.Result {
 	return slices.Repeat([]health.Result{f.Current("")}, len(trials))
 }
 
@@ -56,7 +57,7 @@ func changeOfChecks(n int, argument string) (before, after *fsm.Document, st nod
 
 func answerWith(checks CheckRunner) trialFunc {
 	return func(ctx context.Context, _ string, req trialRequest) ([]checktrial.Result, error) {
-		return answerQueries(ctx, req.Queries, nodestatus.Status{}, checks, nil), nil
+		return answerQueries(ctx, req, nodestatus.Status{}, checks, nil), nil
 	}
 }
 
@@ -115,6 +116,34 @@ func TestTryChecksGivesUpOnSilentNode(t *testing.T) {
 	}
 }
 
+// A submission that changes no health check ends the trials of an interrupted one, but hardly waits for a frozen node.
+func TestTryChecksNotifiesIdleMembers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		doc, _, st := changeOfChecks(1, "")
+		doc.Part = "team"
+		st.Members = append(st.Members,
+			nodestatus.MemberStatus{Name: "dead", Instance: "dead", Role: "member"},
+			nodestatus.MemberStatus{Name: "w", Instance: "w", Role: "witness", Alive: true})
+		var mu sync.Mutex
+		got := map[string]string{}
+		start := time.Now()
+		warnings, err := tryChecks(t.Context(), doc, doc, st,
+			func(ctx context.Context, instance string, req trialRequest) ([]checktrial.Result, error) {
+				<-ctx.Done()
+				mu.Lock()
+				defer mu.Unlock()
+				got[instance] = req.Part
+				return nil, ctx.Err()
+			})
+		if took := time.Since(start); warnings != nil || err != nil || took != idleNodeTime {
+			t.Errorf("tryChecks() = %q, %v after %v, want no warning or error after %v", warnings, err, took, idleNodeTime)
+		}
+		if diff := cmp.Diff(map[string]string{"n1": "team", "n2": "team"}, got); diff != "" {
+			t.Errorf("the parts in the requests, by node, differ (-want +got):\n%s", diff)
+		}
+	})
+}
+
 func TestTryChecksOfManyGroups(t *testing.T) {
 	// JSON needs six bytes for each of these characters.
 	checks := failingChecks(strings.Repeat("<", 520))
@@ -148,7 +177,7 @@ func TestOwnerOnlyCheckIsNotTriedWhileServiceStarts(t *testing.T) {
 	for _, v := range slices.Backward(st.VIPs) {
 		queries = append(queries, checktrial.Query{Run: &fsm.Check{}, ServiceOf: v.Name})
 	}
-	got := answerQueries(t.Context(), queries, st, failingChecks("refused"), nil)
+	got := answerQueries(t.Context(), trialRequest{Queries: queries}, st, failingChecks("refused"), nil)
 	want := []checktrial.Result{{}, {}, {}, {Known: true, Failure: "refused"}}
 	if diff := cmp.Diff(want, got, cmpopts.EquateComparable(netip.Addr{})); diff != "" {
 		t.Errorf("answerQueries() differs (-want +got):\n%s", diff)

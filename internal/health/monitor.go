@@ -43,7 +43,9 @@ type monitor struct {
 	attempt attempt // zero between runs, so that its nil channels block
 	// ranExtra is true if an extra run has started since the last scheduled start.
 	ranExtra bool
-	reported core.CheckResult // the last result passed to Options.Report
+	// hasPassed is true if the previous run has passed. Unlike state, it ignores earlier definitions of the check.
+	hasPassed bool
+	reported  core.CheckResult // the last result passed to Options.Report
 }
 
 // An attempt is a run of a check that is in progress.
@@ -162,8 +164,9 @@ func (m *monitor) startAttempt(ctx context.Context, probe probe, scheduled bool)
 		request:   m.c.latestRequest(),
 	}
 	m.attempt = a
+	hasPassed := m.hasPassed
 	m.c.runs.Go(func() {
-		a.result <- m.c.gate.runCheck(ctx, m.spec, func() error {
+		a.result <- m.c.gate.runCheck(ctx, m.spec, hasPassed, func(ctx context.Context) error {
 			hangTimer.Reset(m.timeout() + hangGracePeriod)
 			defer hangTimer.Stop()
 			ctx, cancel := context.WithTimeout(ctx, m.timeout())
@@ -193,6 +196,7 @@ func withTimeout(err error, timeout time.Duration) error {
 // recordResult updates the state with a result of a, and logs and reports the state if necessary.
 func (m *monitor) recordResult(a attempt, err error) {
 	name := m.spec.check.Name
+	m.hasPassed = err == nil
 	if err != nil {
 		m.state.lastFailure = describeFailure(err)
 		m.c.opt.Log.Debug("health check attempt failed", "check", name, "error", m.state.lastFailure.String())

@@ -43,8 +43,13 @@ func (c *Checker) Current(check string) Result {
 
 // Try runs each trial once, as the check would run if it were configured, and returns the results
 // in the same order. It reports nothing, and does not affect the results of the configured checks.
-// When ctx is done, it returns without the remaining results.
-func (c *Checker) Try(ctx context.Context, trials []Trial) []Result {
+// When ctx is done, it returns without the remaining results, and the commands continue.
+//
+// The trials belong to a change of the named part of the configuration. Commands that are left from an
+// earlier call for that part are cancelled, unless they have been configured or are tried again.
+func (c *Checker) Try(ctx context.Context, part string, trials []Trial) []Result {
+	specs, configured := c.trialSpecs(trials)
+	c.gate.supersedePart(part, slices.Concat(specs, configured))
 	var mu sync.Mutex
 	results := make([]Result, len(trials))
 	var wg sync.WaitGroup
@@ -54,7 +59,7 @@ func (c *Checker) Try(ctx context.Context, trials []Trial) []Result {
 		}
 		wg.Go(func() {
 			defer c.trialSlots.Release(1)
-			r := c.runTrial(ctx, t)
+			r := c.runTrial(ctx, specs[i], t.Replaces)
 			mu.Lock()
 			defer mu.Unlock()
 			results[i] = r
@@ -71,19 +76,32 @@ func (c *Checker) Try(ctx context.Context, trials []Trial) []Result {
 	return slices.Clone(results)
 }
 
-// runTrial runs t unless ctx is done first. A command that has begun then gets its whole timeout, because
-// a script that is killed may leave a lock behind, on which every later run fails.
-func (c *Checker) runTrial(ctx context.Context, t Trial) Result {
-	timeout := max(t.Check.Timeout, minTimeout)
-	s := spec{check: t.Check, groups: t.Groups}
+// trialSpecs returns the specs of the trials, and those of the checks that should be running.
+func (c *Checker) trialSpecs(trials []Trial) (specs, configured []spec) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, t := range trials {
+		s := spec{check: t.Check, groups: t.Groups}
+		if t.Check.OwnerOnly {
+			s.takeover = c.active[t.Groups]
+		}
+		specs = append(specs, s)
+	}
+	return specs, c.desired
+}
+
+// runTrial runs the check once, unless ctx is done first. A command that has begun then gets its whole
+// timeout, because a script that is killed may leave a lock behind, on which every later run fails.
+func (c *Checker) runTrial(ctx context.Context, s spec, replaces []string) Result {
+	timeout := max(s.check.Timeout, minTimeout)
 	run := func(ctx context.Context) error { return c.probeOnce(ctx, s, timeout) }
 	var isKnown bool
 	var err error
-	if t.Check.Command == nil {
+	if s.check.Command == nil {
 		err = run(ctx)
 		isKnown = err == nil || !isOver(ctx) // otherwise the run did not get its full timeout
 	} else {
-		isKnown, err = c.gate.runTrial(ctx, c.lifetime, s, t.Replaces, run)
+		isKnown, err = c.gate.runTrial(ctx, c.lifetime, s, replaces, run)
 	}
 	if !isKnown || err == nil {
 		return Result{Known: isKnown}

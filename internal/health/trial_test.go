@@ -28,7 +28,7 @@ func scriptCheck(name string, argv ...string) fsm.Check {
 func TestTrialHasTheEnvironmentOfTheCheck(t *testing.T) {
 	check := scriptCheck("app", "/bin/sh", "-c", `echo "$QUORATE_CHECK,$QUORATE_NODE,$QUORATE_GROUP"; exit 1`)
 	check.Timeout = time.Minute
-	got := New(Options{Node: "n1"}).Try(t.Context(), []Trial{{Check: check, Groups: "web db"}})[0]
+	got := New(Options{Node: "n1"}).Try(t.Context(), "", []Trial{{Check: check, Groups: "web db"}})[0]
 	if want := "app,n1,web db"; !got.Known || got.Failure.Output != want {
 		t.Errorf("Try() = %+v, want a failure with the output %q", got, want)
 	}
@@ -39,7 +39,7 @@ func TestTrialNamesItsTargetButNoSecret(t *testing.T) {
 	must.Do(t, l.Close())
 	url := fmt.Sprintf("http://user:hunter2@%s/hunter2?token=hunter2", l.Addr())
 	check := fsm.Check{Name: "app", HTTP: &fsm.HTTPCheck{URL: url}, Timeout: time.Minute}
-	got := New(Options{}).Try(t.Context(), []Trial{{Check: check}})[0]
+	got := New(Options{}).Try(t.Context(), "", []Trial{{Check: check}})[0]
 	if text := got.Failure.String(); text == "" || strings.Contains(text, "hunter2") {
 		t.Errorf("Try() fails with %q, want an error without the secrets in the URL", text)
 	}
@@ -70,7 +70,7 @@ func TestTrialDoesNotOverlapWithCheck(t *testing.T) {
 					doc := fsm.Document{Checks: []fsm.Check{scriptCheck("app", "/bin/locking")}}
 					h := start(t, doc, map[string]func(context.Context) error{"app": script, "renamed": script})
 					time.Sleep(delay)
-					for _, got := range h.Try(t.Context(), []Trial{tried, tried}) {
+					for _, got := range h.Try(t.Context(), "", []Trial{tried, tried}) {
 						if got != (Result{Known: true}) {
 							t.Errorf("Try() = %+v, want a pass", got)
 						}
@@ -108,7 +108,7 @@ func TestTrialTimeLimits(t *testing.T) {
 				check.Timeout = tc.timeout
 				ctx, cancel := context.WithTimeout(t.Context(), limit)
 				defer cancel()
-				got := h.Try(ctx, []Trial{{Check: check}})[0]
+				got := h.Try(ctx, "", []Trial{{Check: check}})[0]
 				if got.Known != (tc.want != "") || got.Failure.Text != tc.want {
 					t.Errorf("Try() = %+v, want the failure %q", got, tc.want)
 				}
@@ -140,7 +140,7 @@ func TestSlowTrialHarmsNoCheck(t *testing.T) {
 		check.Timeout = time.Minute
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
-		h.Try(ctx, []Trial{{Check: check}})
+		h.Try(ctx, "", []Trial{{Check: check}})
 		if n := otherRuns.Load(); n < 5 {
 			t.Errorf("a check with an interval of 1s ran %d times during a trial of 5s, want at least 5", n)
 		}
@@ -151,7 +151,7 @@ func TestSlowTrialHarmsNoCheck(t *testing.T) {
 	})
 }
 
-// A trial that hangs pauses the check that it replaces for as long as a hung run of the committed check would last.
+// Unless the user submits another change, a trial that hangs pauses the check that it replaces until its own timeout.
 func TestHungTrialPausesCheckUntilItsTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		doc := document(scriptCheck("app", "/bin/check"))
@@ -225,7 +225,7 @@ func TestCommittedCheckSharesItsTrial(t *testing.T) {
 		check.Interval, check.Timeout = time.Minute, time.Minute
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
-		h.Try(ctx, []Trial{{Check: check}})
+		h.Try(ctx, "", []Trial{{Check: check}})
 		h.Update(fsm.Document{Checks: []fsm.Check{check}})
 		time.Sleep(4 * time.Second)
 		if got, runs := h.Current("app"), h.runCount("app"); got != (Result{Known: true}) || runs != 1 {
@@ -250,7 +250,7 @@ func lockingScript(isLocked *atomic.Bool, took time.Duration) func(context.Conte
 func (h *harness) tryFor(t *testing.T, limit time.Duration, trial Trial) Result {
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
-	return h.Try(ctx, []Trial{trial})[0]
+	return h.Try(ctx, "", []Trial{trial})[0]
 }
 
 // The lock of a slow script outlasts a request that is refused or interrupted.
@@ -297,25 +297,113 @@ func TestSlowerAbandonedTrialDoesNotFailCheck(t *testing.T) {
 	}
 }
 
-// A typo makes a script hang with its lock. The rollback must not be refused, and must end that run.
-func TestRollbackOfHungCheck(t *testing.T) {
+// A typo makes a script hang with its lock. The repair is tried at once, whether the hung run is the typo's trial or a
+// later one.
+func TestRepairOfHungCheck(t *testing.T) {
+	for _, wait := range []time.Duration{time.Second, 70 * time.Second} {
+		t.Run(fmt.Sprint("after ", wait), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var isLocked atomic.Bool
+				good, bad := scriptCheck("app", "/bin/check"), scriptCheck("app", "/bin/check", "typo")
+				bad.Timeout, bad.Fall = time.Minute, 2
+				h := start(t, document(good), map[string]func(context.Context) error{"app": lockingScript(&isLocked, 0)})
+				h.setProbe("app", lockingScript(&isLocked, time.Hour))
+				h.tryFor(t, 5*time.Second, Trial{Check: bad})
+				h.Update(document(bad))
+				time.Sleep(wait)
+				h.setProbe("app", lockingScript(&isLocked, 0))
+				if got := h.tryFor(t, time.Millisecond, Trial{Check: good}); got != (Result{Known: true}) {
+					t.Errorf("Try() of the earlier check = %+v, want a pass without delay", got)
+				}
+				h.Update(document(good))
+				time.Sleep(2 * time.Second)
+				if got := h.Current("app"); got != (Result{Known: true}) {
+					t.Errorf("Current() = %+v after the rollback, want a pass", got)
+				}
+				if slices.ContainsFunc(h.reported, func(r string) bool { return r != "app true" }) {
+					t.Errorf("the configured check reported %q, want only passes", h.reported)
+				}
+			})
+		})
+	}
+}
+
+// The user interrupts a change whose script is slow, and then submits a part of the configuration.
+func TestLaterSubmissionEndsAbandonedTrial(t *testing.T) {
+	slow := scriptCheck("new", "/bin/slow")
+	slow.Timeout = time.Minute
+	trial := Trial{Check: slow, Replaces: []string{"app"}}
+	for name, tc := range map[string]struct {
+		isCommitted bool
+		part        string
+		trials      []Trial
+		wantKilled  bool
+	}{
+		"earlier configuration": {wantKilled: true},
+		"another part":          {part: "team"},
+		"same change":           {trials: []Trial{trial}},
+		"after the commit":      {isCommitted: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var wasKilled atomic.Bool
+				h := start(t, document(scriptCheck("app", "/bin/check")), map[string]func(context.Context) error{
+					"app": pass,
+					"new": func(ctx context.Context) error { wasKilled.Store(!syncx.Sleep(ctx, time.Hour)); return nil },
+				})
+				h.tryFor(t, time.Second, trial)
+				if tc.isCommitted {
+					h.Update(document(slow))
+				}
+				h.setProbe("app", fail)
+				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+				defer cancel()
+				h.Try(ctx, tc.part, tc.trials)
+				time.Sleep(time.Second)
+				hasResumed := h.Current("app").Failure.Text != ""
+				if got := wasKilled.Load(); got != tc.wantKilled || hasResumed != tc.wantKilled {
+					t.Errorf("the trial was killed: %t, and the old check has resumed: %t; want %t for both",
+						got, hasResumed, tc.wantKilled)
+				}
+			})
+		})
+	}
+}
+
+// A trial waits for the slow run of a check that works, because a killed script may leave its lock behind.
+func TestTrialKillsNoRunOfPassingCheck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var isLocked atomic.Bool
-		good, bad := scriptCheck("app", "/bin/check"), scriptCheck("app", "/bin/check", "typo")
-		bad.Timeout = time.Minute
-		h := start(t, document(good), map[string]func(context.Context) error{"app": lockingScript(&isLocked, 0)})
-		h.setProbe("app", lockingScript(&isLocked, time.Hour))
-		h.tryFor(t, 5*time.Second, Trial{Check: bad})
-		h.Update(document(bad))
-		time.Sleep(time.Second)
-		h.setProbe("app", lockingScript(&isLocked, 0))
-		if got := h.tryFor(t, 5*time.Second, Trial{Check: good}); got.Known {
-			t.Errorf("Try() of the earlier check = %+v while the hung run has the lock, want no result", got)
+		var kills atomic.Int32
+		slow := func(ctx context.Context) error {
+			if !syncx.Sleep(ctx, 700*time.Millisecond) {
+				kills.Add(1)
+			}
+			return nil
 		}
-		h.Update(document(good))
-		time.Sleep(2 * time.Second)
-		if got := h.Current("app"); got != (Result{Known: true}) {
-			t.Errorf("Current() = %+v after the rollback, want a pass", got)
+		h := start(t, document(scriptCheck("app", "/bin/check")), map[string]func(context.Context) error{"app": slow})
+		for range 20 { // at every phase of the schedule
+			time.Sleep(2050 * time.Millisecond)
+			h.tryFor(t, 5*time.Second, Trial{Check: scriptCheck("app", "/bin/check", "--new")})
+		}
+		if n := kills.Load(); n != 0 {
+			t.Errorf("%d runs were killed, want none", n)
+		}
+	})
+}
+
+// A script repeats a change that is refused, while the service hangs.
+func TestRepeatedTrialsDoNotHideFailure(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		check := scriptCheck("app", "/bin/check")
+		check.Fall = 3
+		h := start(t, document(check), map[string]func(context.Context) error{"app": pass, "new": fail})
+		h.setProbe("app", waitForTimeout)
+		for time.Since(h.started) < 10*time.Second {
+			h.tryFor(t, 5*time.Second, Trial{Check: scriptCheck("new", "/bin/typo"), Replaces: []string{"app"}})
+			time.Sleep(commitMargin / 2)
+		}
+		if got := h.Current("app"); got.Failure.Text == "" {
+			t.Errorf("Current() = %+v after 10s of trials, want the failure", got)
 		}
 	})
 }
@@ -338,7 +426,7 @@ func TestTrialsAreLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		slow := func(context.Context) error { time.Sleep(time.Second); return nil }
 		h := start(t, fsm.Document{}, map[string]func(context.Context) error{"": slow})
-		h.Try(t.Context(), slices.Repeat([]Trial{{Check: fsm.Check{Timeout: time.Minute}}}, 3*maxConcurrentTrials))
+		h.Try(t.Context(), "", slices.Repeat([]Trial{{Check: fsm.Check{Timeout: time.Minute}}}, 3*maxConcurrentTrials))
 		if took := time.Since(h.started); took != 3*time.Second {
 			t.Errorf("Try() of three times the concurrency limit took %v, want three rounds of 1s", took)
 		}

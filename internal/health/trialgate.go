@@ -15,10 +15,12 @@ import (
 // follows within that time, and would kill a run that had just begun, which may leave the script's lock behind.
 const commitMargin = 500 * time.Millisecond
 
-// A trialGate treats the trial of a command as a run of each health check that it would replace, and gives the runs of
-// a health check their turns in the order of arrival. If they overlapped, a script that takes a lock would fail in one
-// of them. Other health checks are unaffected, because they will overlap with the new one anyway. The zero value is
-// ready to use.
+// A trialGate lets the trial of a command take turns with the runs of the health checks that it would replace, in the
+// order of their arrival. If they overlapped, a script that takes a lock would fail in one of them. Other health checks
+// are unaffected, because they will overlap with the new one anyway.
+//
+// A script that is killed may leave its lock behind, so a run is cancelled only if the user has asked for another
+// definition of its health check since; see turn.supersede. The zero value is ready to use.
 type trialGate struct {
 	mu    sync.Mutex
 	turns map[string][]*turn // by the name of a health check, oldest first
@@ -26,16 +28,40 @@ type trialGate struct {
 
 // A turn is one run of a command, which may have yet to begin.
 type turn struct {
-	spec spec
-	done chan struct{} // closed once the run has ended, or will never begin
+	spec   spec
+	cancel context.CancelFunc
+	// isNeeded reports whether the run may finish even if it is outdated.
+	isNeeded func() bool
+	done     chan struct{} // closed once the run has ended, or will never begin
+	released chan struct{} // closed up to commitMargin after done; only a trial has it
 
-	// The other fields are set only for a trial.
-	released chan struct{}   // closed commitMargin after done
-	request  <-chan struct{} // closed once nobody waits for the result
-	cancel   context.CancelFunc
 	// The result, once done is closed. There is none if the run has not begun or was cancelled.
 	hasResult bool
 	err       error
+}
+
+func (t *turn) isTrial() bool { return t.released != nil }
+
+// isRunOf reports whether the result of t is also valid for s.
+func (t *turn) isRunOf(s spec) bool {
+	a, b := t.spec.check, s.check
+	return a.Name == b.Name && a.Timeout == b.Timeout && a.OwnerOnly == b.OwnerOnly &&
+		t.spec.groups == s.groups && t.spec.takeover == s.takeover && reflect.DeepEqual(a.Command, b.Command)
+}
+
+// supersede cancels t unless it is needed, or is a run of one of the health checks that the user wants now.
+func (t *turn) supersede(want ...spec) {
+	if !syncx.IsClosed(t.done) && !t.isNeeded() && !slices.ContainsFunc(want, t.isRunOf) {
+		t.cancel()
+	}
+}
+
+// run calls run, and records the result unless ctx, which t.cancel cancels, is done.
+func (t *turn) run(ctx context.Context, run probe) {
+	if ctx.Err() == nil {
+		t.err = run(ctx)
+		t.hasResult = ctx.Err() == nil
+	}
 }
 
 // enter queues t for the named health checks, and returns the turns that are ahead of it.
@@ -60,76 +86,90 @@ func (g *trialGate) enter(t *turn, names ...string) (ahead []*turn, leave func()
 	}
 }
 
-// runCheck calls run for a configured check once no trial is in the way. If the check has been configured while its
-// trial is still in progress, that trial becomes the run.
-func (g *trialGate) runCheck(ctx context.Context, s spec, run func() error) error {
-	if s.check.Command == nil {
-		return run()
+// supersedeCheck supersedes the turns of a health check that has been added, changed or removed.
+func (g *trialGate) supersedeCheck(name string, want []spec) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, t := range g.turns[name] {
+		t.supersede(want...)
 	}
-	t := &turn{spec: s, done: make(chan struct{})}
+}
+
+// supersedePart supersedes the trials of a part of the configuration that the user has submitted again.
+func (g *trialGate) supersedePart(part string, want []spec) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, turns := range g.turns {
+		for _, t := range turns {
+			if t.isTrial() && t.spec.check.Part == part {
+				t.supersede(want...)
+			}
+		}
+	}
+}
+
+// runCheck calls run for a configured health check in its turn. Unless the previous run has passed, this one may
+// hang, and the repair must not wait for it. A trial can then supersede it once, after which it is repeated.
+func (g *trialGate) runCheck(ctx context.Context, s spec, hasPassed bool, run probe) error {
+	if s.check.Command == nil {
+		return run(ctx)
+	}
+	for isNeeded := hasPassed; ctx.Err() == nil; isNeeded = true {
+		if t := g.takeTurn(ctx, s, isNeeded, run); t.hasResult {
+			return t.err
+		}
+	}
+	return ctx.Err()
+}
+
+// takeTurn makes one attempt of runCheck, and returns its turn when that is done. If the health check has been
+// configured while its trial is still in progress, it returns that trial instead.
+func (g *trialGate) takeTurn(ctx context.Context, s spec, isNeeded bool, run probe) *turn {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	t := &turn{spec: s, cancel: cancel, isNeeded: func() bool { return isNeeded }, done: make(chan struct{})}
 	ahead, leave := g.enter(t, s.check.Name)
 	defer leave()
 	defer close(t.done)
 	for _, other := range ahead {
 		switch {
-		case other.released == nil: // a run of an earlier definition, which has been cancelled
+		case !other.isTrial(): // a run of an earlier definition, which has been cancelled
 		case !other.isRunOf(s):
 			await(ctx, other.released)
 		case !syncx.IsClosed(other.done):
 			if await(ctx, other.done) && other.hasResult {
-				return other.err
+				return other
 			}
 		}
 	}
-	if err := ctx.Err(); err != nil {
-		return err
-	}
-	return run()
-}
-
-// cancelOutdated is called when the named health check is added, changed or removed, which cancels its run. If that run
-// is a trial that has outlasted its request, it continues only if it is a run of one of the checks in want.
-func (g *trialGate) cancelOutdated(name string, want []spec) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for _, t := range g.turns[name] {
-		if syncx.IsClosed(t.request) && !syncx.IsClosed(t.done) && !slices.ContainsFunc(want, t.isRunOf) {
-			t.cancel()
-		}
-	}
-}
-
-// isRunOf reports whether the result of the trial t is also valid for s.
-func (t *turn) isRunOf(s spec) bool {
-	a, b := t.spec.check, s.check
-	return a.Name == b.Name && a.Timeout == b.Timeout && a.OwnerOnly == b.OwnerOnly && t.spec.groups == s.groups &&
-		reflect.DeepEqual(a.Command, b.Command)
+	t.run(ctx, run)
+	return t
 }
 
 // runTrial calls run in its turn among the runs of the trial's health check and of those in replaces. It returns
 // false if request ends before that. The context for run is derived from lifetime, and so outlasts the request.
-func (g *trialGate) runTrial(
-	request, lifetime context.Context, s spec, replaces []string, run func(context.Context) error,
-) (hasResult bool, _ error) {
+func (g *trialGate) runTrial(request, lifetime context.Context, s spec, replaces []string, run probe) (bool, error) {
 	ctx, cancel := context.WithCancel(lifetime)
-	defer cancel()
-	t := &turn{spec: s, done: make(chan struct{}), released: make(chan struct{}), request: request.Done(), cancel: cancel}
+	isAwaited := func() bool { return request.Err() == nil }
+	t := &turn{spec: s, cancel: cancel, isNeeded: isAwaited, done: make(chan struct{}), released: make(chan struct{})}
 	ahead, leave := g.enter(t, append([]string{s.check.Name}, replaces...)...)
 	defer close(t.done)
 	go func() {
+		defer cancel()
 		<-t.done
-		syncx.Sleep(lifetime, commitMargin)
+		syncx.Sleep(ctx, commitMargin) // no commit follows a cancelled trial
 		close(t.released)
 		leave()
 	}()
+	for _, other := range slices.Backward(ahead) { // the end of one turn must not start the next
+		other.supersede(s)
+	}
 	for _, other := range ahead {
 		await(request, other.done)
 	}
-	if request.Err() != nil {
-		return false, nil
+	if isAwaited() {
+		t.run(ctx, run)
 	}
-	t.err = run(ctx)
-	t.hasResult = ctx.Err() == nil
 	return t.hasResult, t.err
 }
 
