@@ -4,7 +4,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/quorate/quorate/internal/util/mapsx"
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
@@ -39,10 +38,13 @@ func (s *State) exemptions() (all []exemption) {
 	latest := map[int]map[InstanceID]Assignment{} // by root, the latest return to each node
 	for g, root := range roots {
 		a := s.Assignments[s.Document.Groups[g].Name]
-		if onNode := latest[root]; a.Reason == ReasonStopFailed && a.Epoch > onNode[a.Owner].Epoch {
-			mapsx.Set(&onNode, a.Owner, a)
-			latest[root] = onNode
+		if a.Reason != ReasonStopFailed || a.Epoch <= latest[root][a.Owner].Epoch {
+			continue
 		}
+		if latest[root] == nil {
+			latest[root] = map[InstanceID]Assignment{}
+		}
+		latest[root][a.Owner] = a
 	}
 	past := pastGroups{}
 	for g, root := range roots {
@@ -132,16 +134,17 @@ func (past pastGroups) of(s *State, revision uint64) map[string]*Group {
 // findReturned fills in p.waivers and p.heldApart, so that groups stay on the node to which they have returned, and
 // those that must be together with them follow.
 func (p *plan) findReturned() {
+	p.waivers, p.heldApart = map[groupOnNode]waiver{}, map[int]bool{}
 	for _, e := range p.state.exemptions() {
 		n, isMember := p.nodeIndex[e.node]
 		// Priority 0 is waived only to undo its own effect. It never brings a group to a new node.
 		wasThere := p.owner(e.group) == n || p.assignment(e.group).Reason == ReasonConfigChanged
 		cannotFollow := isMember && e.zeroPriority && !wasThere
 		if e.isSplit || cannotFollow { // of two returned groups, the one that followed would have to return again
-			mapsx.Set(&p.heldApart, e.root, true)
+			p.heldApart[e.root] = true
 		}
 		if isMember {
-			mapsx.Set(&p.waivers, groupOnNode{e.group, n}, waiver{drain: e.drain, zeroPriority: e.zeroPriority && wasThere})
+			p.waivers[groupOnNode{e.group, n}] = waiver{drain: e.drain, zeroPriority: e.zeroPriority && wasThere}
 		}
 	}
 }
