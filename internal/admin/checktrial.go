@@ -76,15 +76,12 @@ func tryChecks(
 	defer cancel()
 	var mu sync.Mutex
 	results := map[string][]checktrial.Result{}
-	forEachParallel(slices.Concat(plan.Nodes, idleNodes(plan, st)), func(n *checktrial.Node) {
-		nodeCtx := trialCtx
-		if len(n.Queries) == 0 {
-			var cancel context.CancelFunc
-			nodeCtx, cancel = context.WithTimeout(trialCtx, idleNodeTime)
-			defer cancel()
-		}
+	var idle sync.WaitGroup
+	defer idle.Wait()
+	idle.Go(func() { cancelOutdatedTrials(ctx, after.Part, idleMembers(plan, st), ask) })
+	forEachParallel(plan.Nodes, func(n *checktrial.Node) {
 		req := trialRequest{Part: after.Part, Queries: truncateQueries(n.Queries), Limit: limit - trialReplyTime}
-		answer, err := ask(nodeCtx, n.Instance, req)
+		answer, err := ask(trialCtx, n.Instance, req)
 		if err != nil {
 			return // the verdict warns of the missing results
 		}
@@ -102,16 +99,23 @@ func tryChecks(
 	return verdict.Warnings, nil
 }
 
-// idleNodes returns the running members for which the plan has no queries. They get an empty request, which cancels
-// the commands that an interrupted or refused change has left running, so that their health checks resume.
-func idleNodes(plan *checktrial.Plan, st nodestatus.Status) (idle []*checktrial.Node) {
-	for _, m := range st.Members {
-		isAsked := slices.ContainsFunc(plan.Nodes, func(n *checktrial.Node) bool { return n.Name == m.Name })
-		if m.Alive && m.Role == fsm.Member.String() && !isAsked {
-			idle = append(idle, &checktrial.Node{Name: m.Name, Instance: m.Instance})
+// idleMembers returns the members for which the plan has no queries.
+func idleMembers(plan *checktrial.Plan, st nodestatus.Status) []nodestatus.MemberStatus {
+	return slicesx.Filter(st.Members, func(m nodestatus.MemberStatus) bool {
+		return !slices.ContainsFunc(plan.Nodes, func(n *checktrial.Node) bool { return n.Name == m.Name })
+	})
+}
+
+// cancelOutdatedTrials sends the running members an empty request. It cancels the commands that an interrupted or
+// refused change of the part has left running, so that the health checks that wait for them resume.
+func cancelOutdatedTrials(ctx context.Context, part string, members []nodestatus.MemberStatus, ask trialFunc) {
+	ctx, cancel := context.WithTimeout(ctx, idleNodeTime)
+	defer cancel()
+	forEachParallel(members, func(m nodestatus.MemberStatus) {
+		if (m.Alive || m.Indirect) && m.Role == fsm.Member.String() {
+			_, _ = ask(ctx, m.Instance, trialRequest{Part: part}) // otherwise the commands end at their timeout
 		}
-	}
-	return idle
+	})
 }
 
 // truncateQueries returns as many queries as fit into one request.

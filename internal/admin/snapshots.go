@@ -54,7 +54,7 @@ func (c Commands) Restore(ctx context.Context, s api.Snapshot, user string) (out
 		return out, err
 	}
 	by := fmt.Sprintf("%s (snapshot of revision %d)", c.formatRequester(user), s.Revision)
-	change := configChange{doc: doc, user: user, by: by, locate: withoutPosition}
+	change := configChange{doc: doc, skipsTrial: true, user: user, by: by, locate: withoutPosition}
 	if out.Applied, err = c.applyChange(ctx, change); err != nil {
 		return out, err
 	}

@@ -46,7 +46,7 @@ func (c *Checker) Current(check string) Result {
 // When ctx is done, it returns without the remaining results, and the commands continue.
 //
 // The trials belong to a change of the named part of the configuration. Commands that are left from an
-// earlier call for that part are cancelled, unless they have been configured or are tried again.
+// earlier call for that part are cancelled, unless they have been configured or are among the trials.
 func (c *Checker) Try(ctx context.Context, part string, trials []Trial) []Result {
 	specs, configured := c.trialSpecs(trials)
 	c.gate.supersedePart(part, slices.Concat(specs, configured))
@@ -59,7 +59,7 @@ func (c *Checker) Try(ctx context.Context, part string, trials []Trial) []Result
 		}
 		wg.Go(func() {
 			defer c.trialSlots.Release(1)
-			r := c.runTrial(ctx, specs[i], t.Replaces)
+			r := c.runTrial(ctx, specs[i], t.Replaces, specs)
 			mu.Lock()
 			defer mu.Unlock()
 			results[i] = r
@@ -90,9 +90,9 @@ func (c *Checker) trialSpecs(trials []Trial) (specs, configured []spec) {
 	return specs, c.desired
 }
 
-// runTrial runs the check once, unless ctx is done first. A command that has begun then gets its whole
-// timeout, because a script that is killed may leave a lock behind, on which every later run fails.
-func (c *Checker) runTrial(ctx context.Context, s spec, replaces []string) Result {
+// runTrial runs the check once, unless ctx is done first. A command that has begun does not end with ctx;
+// see trialGate. want has all trials of the same call to Try.
+func (c *Checker) runTrial(ctx context.Context, s spec, replaces []string, want []spec) Result {
 	timeout := max(s.check.Timeout, minTimeout)
 	run := func(ctx context.Context) error { return c.probeOnce(ctx, s, timeout) }
 	var isKnown bool
@@ -101,7 +101,7 @@ func (c *Checker) runTrial(ctx context.Context, s spec, replaces []string) Resul
 		err = run(ctx)
 		isKnown = err == nil || !isOver(ctx) // otherwise the run did not get its full timeout
 	} else {
-		isKnown, err = c.gate.runTrial(ctx, c.lifetime, s, replaces, run)
+		isKnown, err = c.gate.runTrial(ctx, c.lifetime, s, replaces, want, run)
 	}
 	if !isKnown || err == nil {
 		return Result{Known: isKnown}

@@ -370,6 +370,23 @@ func TestLaterSubmissionEndsAbandonedTrial(t *testing.T) {
 	}
 }
 
+// The user turns back while the first change still waits for its trial, which is then refused or stale.
+func TestOutdatedTrialEndsWithItsRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		doc := document(scriptCheck("app", "/bin/check"))
+		h := start(t, doc, map[string]func(context.Context) error{"app": pass, "new": waitForTimeout})
+		hangs := scriptCheck("new", "/bin/hangs")
+		hangs.Timeout = time.Minute
+		time.AfterFunc(time.Second, func() { h.Try(t.Context(), "", nil) })
+		h.tryFor(t, 5*time.Second, Trial{Check: hangs, Replaces: []string{"app"}})
+		h.setProbe("app", fail)
+		time.Sleep(doc.Checks[0].Interval + time.Millisecond)
+		if got := h.Current("app"); got.Failure.Text == "" {
+			t.Errorf("Current() = %+v an interval after the request has ended, want the failure of the service", got)
+		}
+	})
+}
+
 // A trial waits for the slow run of a check that works, because a killed script may leave its lock behind.
 func TestTrialKillsNoRunOfPassingCheck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

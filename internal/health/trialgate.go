@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"context"
 	"reflect"
 	"slices"
@@ -19,8 +20,9 @@ const commitMargin = 500 * time.Millisecond
 // order of their arrival. If they overlapped, a script that takes a lock would fail in one of them. Other health checks
 // are unaffected, because they will overlap with the new one anyway.
 //
-// A script that is killed may leave its lock behind, so a run is cancelled only if the user has asked for another
-// definition of its health check since; see turn.supersede. The zero value is ready to use.
+// A script that is killed may leave its lock behind, so a run is cancelled only once it is outdated, because the user
+// has asked for another definition of its health check, or an owner-only check has lost its group.
+// The zero value is ready to use.
 type trialGate struct {
 	mu    sync.Mutex
 	turns map[string][]*turn // by the name of a health check, oldest first
@@ -28,12 +30,11 @@ type trialGate struct {
 
 // A turn is one run of a command, which may have yet to begin.
 type turn struct {
-	spec   spec
-	cancel context.CancelFunc
-	// isNeeded reports whether the run may finish even if it is outdated.
-	isNeeded func() bool
-	done     chan struct{} // closed once the run has ended, or will never begin
-	released chan struct{} // closed up to commitMargin after done; only a trial has it
+	spec spec
+	// onOutdated cancels the run, possibly later. It is nil for a run that a trial must wait for.
+	onOutdated func()
+	done       chan struct{} // closed once the run has ended, or will never begin
+	released   chan struct{} // closed up to commitMargin after done; only a trial has it
 
 	// The result, once done is closed. There is none if the run has not begun or was cancelled.
 	hasResult bool
@@ -49,14 +50,14 @@ func (t *turn) isRunOf(s spec) bool {
 		t.spec.groups == s.groups && t.spec.takeover == s.takeover && reflect.DeepEqual(a.Command, b.Command)
 }
 
-// supersede cancels t unless it is needed, or is a run of one of the health checks that the user wants now.
-func (t *turn) supersede(want ...spec) {
-	if !syncx.IsClosed(t.done) && !t.isNeeded() && !slices.ContainsFunc(want, t.isRunOf) {
-		t.cancel()
+// supersede marks t as outdated, unless it is a run of one of the health checks that the user wants now.
+func (t *turn) supersede(want []spec) {
+	if t.onOutdated != nil && !syncx.IsClosed(t.done) && !slices.ContainsFunc(want, t.isRunOf) {
+		t.onOutdated()
 	}
 }
 
-// run calls run, and records the result unless ctx, which t.cancel cancels, is done.
+// run calls run, and records the result unless ctx is done.
 func (t *turn) run(ctx context.Context, run probe) {
 	if ctx.Err() == nil {
 		t.err = run(ctx)
@@ -91,7 +92,7 @@ func (g *trialGate) supersedeCheck(name string, want []spec) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, t := range g.turns[name] {
-		t.supersede(want...)
+		t.supersede(want)
 	}
 }
 
@@ -102,7 +103,7 @@ func (g *trialGate) supersedePart(part string, want []spec) {
 	for _, turns := range g.turns {
 		for _, t := range turns {
 			if t.isTrial() && t.spec.check.Part == part {
-				t.supersede(want...)
+				t.supersede(want)
 			}
 		}
 	}
@@ -114,20 +115,22 @@ func (g *trialGate) runCheck(ctx context.Context, s spec, hasPassed bool, run pr
 	if s.check.Command == nil {
 		return run(ctx)
 	}
-	for isNeeded := hasPassed; ctx.Err() == nil; isNeeded = true {
-		if t := g.takeTurn(ctx, s, isNeeded, run); t.hasResult {
-			return t.err
-		}
+	t := g.takeTurn(ctx, s, !hasPassed, run)
+	if !t.hasResult {
+		t = g.takeTurn(ctx, s, false, run)
 	}
-	return ctx.Err()
+	return cmp.Or(ctx.Err(), t.err)
 }
 
 // takeTurn makes one attempt of runCheck, and returns its turn when that is done. If the health check has been
 // configured while its trial is still in progress, it returns that trial instead.
-func (g *trialGate) takeTurn(ctx context.Context, s spec, isNeeded bool, run probe) *turn {
+func (g *trialGate) takeTurn(ctx context.Context, s spec, yieldsToTrial bool, run probe) *turn {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	t := &turn{spec: s, cancel: cancel, isNeeded: func() bool { return isNeeded }, done: make(chan struct{})}
+	t := &turn{spec: s, done: make(chan struct{})}
+	if yieldsToTrial {
+		t.onOutdated = cancel
+	}
 	ahead, leave := g.enter(t, s.check.Name)
 	defer leave()
 	defer close(t.done)
@@ -148,10 +151,14 @@ func (g *trialGate) takeTurn(ctx context.Context, s spec, isNeeded bool, run pro
 
 // runTrial calls run in its turn among the runs of the trial's health check and of those in replaces. It returns
 // false if request ends before that. The context for run is derived from lifetime, and so outlasts the request.
-func (g *trialGate) runTrial(request, lifetime context.Context, s spec, replaces []string, run probe) (bool, error) {
+// want has all trials of the request.
+func (g *trialGate) runTrial(
+	request, lifetime context.Context, s spec, replaces []string, want []spec, run probe,
+) (hasResult bool, _ error) {
 	ctx, cancel := context.WithCancel(lifetime)
-	isAwaited := func() bool { return request.Err() == nil }
-	t := &turn{spec: s, cancel: cancel, isNeeded: isAwaited, done: make(chan struct{}), released: make(chan struct{})}
+	t := &turn{spec: s, done: make(chan struct{}), released: make(chan struct{})}
+	// A missing result counts as a pass, so even an outdated trial continues for as long as its request.
+	t.onOutdated = func() { context.AfterFunc(request, cancel) }
 	ahead, leave := g.enter(t, append([]string{s.check.Name}, replaces...)...)
 	defer close(t.done)
 	go func() {
@@ -161,13 +168,14 @@ func (g *trialGate) runTrial(request, lifetime context.Context, s spec, replaces
 		close(t.released)
 		leave()
 	}()
-	for _, other := range slices.Backward(ahead) { // the end of one turn must not start the next
-		other.supersede(s)
+	// The newest turn is cancelled first. It could otherwise begin when its predecessor ends, only to be killed.
+	for _, other := range slices.Backward(ahead) {
+		other.supersede(want)
 	}
 	for _, other := range ahead {
 		await(request, other.done)
 	}
-	if isAwaited() {
+	if request.Err() == nil {
 		t.run(ctx, run)
 	}
 	return t.hasResult, t.err
