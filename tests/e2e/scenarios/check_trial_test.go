@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -57,4 +58,30 @@ func TestMistypedHealthCheck(t *testing.T) {
 	expectCLI(t, c, n1, 0, []string{"revision 2 → 3"}, "rollback", "1")
 	awaitOpen(true)
 	expectCLI(t, c, n1, 1, refusal, "rollback", "2")
+}
+
+// TestSameFileOnTwoNodesAtOnce applies one file on two nodes, as configuration management does. The trial
+// of its slow health check makes the commands overlap, which must not count as a conflict.
+func TestSameFileOnTwoNodesAtOnce(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	c := formedCluster(t, lab.ClusterOptions{
+		ProbeInterval:  slowProbes,
+		ExtraGroupKeys: "checks: [app]\nwhen_all_fail: release\n",
+		Checks:         "checks:\n  app: {command: [/bin/true], interval: 200ms, timeout: 5s}\n",
+	})
+	file := filepath.Join(t.TempDir(), "vips.yaml")
+	current := expectCLI(t, c, c.Nodes[0], 0, nil, "history", "1")
+	must.Do(t, os.WriteFile(file, []byte(strings.Replace(current, "/bin/true", "/bin/sleep, '1'", 1)), 0o600))
+
+	var applies sync.WaitGroup
+	for _, n := range c.Nodes[:2] {
+		applies.Go(func() {
+			if _, err := lab.RunCLI(t.Context(), c.Options().Binary, "apply", file, "--socket", n.Socket); err != nil {
+				t.Errorf("quorate apply on %s: %v, want success", n.Name, err)
+			}
+		})
+	}
+	applies.Wait()
+	expectCLI(t, c, c.Nodes[0], 0, []string{"no changes", "revision 2"}, "apply", file)
 }
