@@ -387,6 +387,27 @@ func TestOutdatedTrialEndsWithItsRequest(t *testing.T) {
 	})
 }
 
+// Another node applies the unchanged file while a change waits for its trial. That change is committed all the same.
+func TestOutdatedTrialSurvivesItsCommit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var wasKilled atomic.Bool
+		h := start(t, document(scriptCheck("app", "/bin/check")), map[string]func(context.Context) error{
+			"app": pass,
+			"new": func(ctx context.Context) error { wasKilled.Store(!syncx.Sleep(ctx, time.Hour)); return nil },
+		})
+		slow := scriptCheck("new", "/bin/slow")
+		slow.Timeout = time.Minute
+		time.AfterFunc(time.Second, func() { h.Try(t.Context(), "", nil) })
+		h.tryFor(t, 5*time.Second, Trial{Check: slow, Replaces: []string{"app"}})
+		time.Sleep(commitMargin / 2)
+		h.Update(document(slow))
+		time.Sleep(2 * commitMargin)
+		if wasKilled.Load() {
+			t.Error("the trial was killed, want it to become the first run of the committed check")
+		}
+	})
+}
+
 // A trial waits for the slow run of a check that works, because a killed script may leave its lock behind.
 func TestTrialKillsNoRunOfPassingCheck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

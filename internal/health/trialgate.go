@@ -157,8 +157,18 @@ func (g *trialGate) runTrial(
 ) (hasResult bool, _ error) {
 	ctx, cancel := context.WithCancel(lifetime)
 	t := &turn{spec: s, done: make(chan struct{}), released: make(chan struct{})}
-	// A missing result counts as a pass, so even an outdated trial continues for as long as its request.
-	t.onOutdated = func() { context.AfterFunc(request, cancel) }
+	t.onOutdated = func() {
+		if request.Err() != nil {
+			cancel()
+			return
+		}
+		// A missing result counts as a pass, so the trial continues. Its change may even be committed.
+		context.AfterFunc(request, func() {
+			if syncx.Sleep(ctx, commitMargin) && !g.isConfigured(t) {
+				cancel()
+			}
+		})
+	}
 	ahead, leave := g.enter(t, append([]string{s.check.Name}, replaces...)...)
 	defer close(t.done)
 	go func() {
@@ -179,6 +189,15 @@ func (g *trialGate) runTrial(
 		t.run(ctx, run)
 	}
 	return t.hasResult, t.err
+}
+
+// isConfigured reports whether a configured health check waits for the trial t as its own run.
+func (g *trialGate) isConfigured(t *turn) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return slices.ContainsFunc(g.turns[t.spec.check.Name], func(other *turn) bool {
+		return !other.isTrial() && t.isRunOf(other.spec)
+	})
 }
 
 // await waits until c is closed or ctx is done, and reports whether c was closed.
