@@ -30,8 +30,8 @@ const (
 	maxTrialTime = 5 * time.Second
 	// commitReserve is the part of the request's time limit that a trial leaves for the commit.
 	commitReserve = 2 * time.Second
-	// idleNodeTime is how long a change waits for a node that has nothing to try.
-	idleNodeTime = 250 * time.Millisecond
+	// cancelTime is how long a change waits for a node to cancel its outdated trials.
+	cancelTime = 250 * time.Millisecond
 	// trialReplyTime is how much earlier a node stops waiting for its trials, so that its other results arrive in time.
 	trialReplyTime = 500 * time.Millisecond
 
@@ -47,20 +47,42 @@ const (
 
 // A CheckRunner runs this node's health checks; see health.Checker.
 type CheckRunner interface {
-	Try(ctx context.Context, part string, trials []health.Trial) []health.Result
+	Try(ctx context.Context, trials []health.Trial) []health.Result
+	CancelTrials(part string, except []string)
 	Current(check string) health.Result
 }
 
 // A trialRequest asks a member for the results of health checks and tracked interfaces. It travels in
 // the Doctor call. An older release ignores it, and rejects the call for lack of a nonce.
 type trialRequest struct {
-	Part    string             `json:"part,omitempty"` // the part of the configuration that the user has submitted
 	Queries []checktrial.Query `json:"queries"`
-	Limit   time.Duration      `json:"limit"` // how long the trials may take, in nanoseconds
+	Limit   time.Duration      `json:"limit"`            // how long the trials may take, in nanoseconds
+	Cancel  *trialCancellation `json:"cancel,omitempty"` // replaces the other fields
+}
+
+// A trialCancellation has the arguments of CheckRunner.CancelTrials.
+type trialCancellation struct {
+	Part   string   `json:"part"`
+	Except []string `json:"except,omitempty"`
 }
 
 // A trialFunc sends a request to the member with the given instance ID, which can be this node.
 type trialFunc func(ctx context.Context, instance string, req trialRequest) ([]checktrial.Result, error)
+
+// guardChange cancels the trials that a change makes outdated, and then tries its own health checks unless it skips
+// that.
+func (c Commands) guardChange(
+	ctx context.Context, r configChange, before, after *fsm.Document, st nodestatus.Status,
+) (warnings []string, _ error) {
+	if c.Shadow {
+		return nil, nil
+	}
+	cancelOutdatedTrials(ctx, before, after, st.Members, c.askForTrial)
+	if r.skipsTrial {
+		return nil, nil
+	}
+	return tryChecks(ctx, before, after, st, c.askForTrial)
+}
 
 // tryChecks returns an error if the change from before to after would take down a group that is up.
 // It runs the programs that after names, so the change must have been authorized and validated.
@@ -76,11 +98,8 @@ func tryChecks(
 	defer cancel()
 	var mu sync.Mutex
 	results := map[string][]checktrial.Result{}
-	var idle sync.WaitGroup
-	defer idle.Wait()
-	idle.Go(func() { cancelOutdatedTrials(ctx, after.Part, idleMembers(plan, st), ask) })
 	forEachParallel(plan.Nodes, func(n *checktrial.Node) {
-		req := trialRequest{Part: after.Part, Queries: truncateQueries(n.Queries), Limit: limit - trialReplyTime}
+		req := trialRequest{Queries: truncateQueries(n.Queries), Limit: limit - trialReplyTime}
 		answer, err := ask(trialCtx, n.Instance, req)
 		if err != nil {
 			return // the verdict warns of the missing results
@@ -99,21 +118,18 @@ func tryChecks(
 	return verdict.Warnings, nil
 }
 
-// idleMembers returns the members for which the plan has no queries.
-func idleMembers(plan *checktrial.Plan, st nodestatus.Status) []nodestatus.MemberStatus {
-	return slicesx.Filter(st.Members, func(m nodestatus.MemberStatus) bool {
-		return !slices.ContainsFunc(plan.Nodes, func(n *checktrial.Node) bool { return n.Name == m.Name })
-	})
-}
-
-// cancelOutdatedTrials sends the running members an empty request. It cancels the commands that an interrupted or
-// refused change of the part has left running, so that the health checks that wait for them resume.
-func cancelOutdatedTrials(ctx context.Context, part string, members []nodestatus.MemberStatus, ask trialFunc) {
-	ctx, cancel := context.WithTimeout(ctx, idleNodeTime)
+// cancelOutdatedTrials has the running members cancel the commands that an interrupted or refused change of the same
+// part has left running, so that the health checks that wait for them resume. It spares what may be an earlier attempt
+// at this change.
+func cancelOutdatedTrials(
+	ctx context.Context, before, after *fsm.Document, members []nodestatus.MemberStatus, ask trialFunc,
+) {
+	req := trialRequest{Cancel: &trialCancellation{Part: after.Part, Except: checktrial.ChangedCommands(before, after)}}
+	ctx, cancel := context.WithTimeout(ctx, cancelTime)
 	defer cancel()
 	forEachParallel(members, func(m nodestatus.MemberStatus) {
 		if (m.Alive || m.Indirect) && m.Role == fsm.Member.String() {
-			_, _ = ask(ctx, m.Instance, trialRequest{Part: part}) // otherwise the commands end at their timeout
+			_, _ = ask(ctx, m.Instance, req) // otherwise the commands end at their timeout
 		}
 	})
 }
@@ -167,6 +183,10 @@ func (n *Node) runTrial(ctx context.Context, req trialRequest) ([]checktrial.Res
 	if n.Config.Role == fsm.Witness || n.Shadow {
 		return nil, errors.New("this node holds no VIPs for a cluster")
 	}
+	if req.Cancel != nil {
+		n.Checks.CancelTrials(req.Cancel.Part, req.Cancel.Except)
+		return nil, nil
+	}
 	if len(req.Queries) > maxTrialQueries {
 		return nil, fmt.Errorf("cannot try %d health checks: the maximum is %d", len(req.Queries), maxTrialQueries)
 	}
@@ -207,7 +227,7 @@ func answerQueries(
 			results[i] = tryInterface(q.Interface)
 		}
 	}
-	for i, r := range checks.Try(ctx, req.Part, trials) {
+	for i, r := range checks.Try(ctx, trials) {
 		results[positions[i]] = toTrialResult(r)
 	}
 	truncateReasons(results)

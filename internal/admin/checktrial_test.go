@@ -34,9 +34,11 @@ func (f failingChecks) Current(string) health.Result {
 	return health.Result{Known: true, Failure: nodestatus.Failure{Text: string(f)}}
 }
 
-func (f failingChecks) Try(_ context.Context, _ string, trials []health.Trial) []health.Result {
+func (f failingChecks) Try(_ context.Context, trials []health.Trial) []health.Result {
 	return slices.Repeat([]health.Result{f.Current("")}, len(trials))
 }
+
+func (failingChecks) CancelTrials(string, []string) {}
 
 // changeOfChecks returns a change of the health check of each of n groups, which n1 serves.
 func changeOfChecks(n int, argument string) (before, after *fsm.Document, st nodestatus.Status) {
@@ -116,30 +118,36 @@ func TestTryChecksGivesUpOnSilentNode(t *testing.T) {
 	}
 }
 
-// A submission that changes no health check ends the trials of an interrupted one, but hardly waits for a frozen node.
-func TestTryChecksNotifiesIdleMembers(t *testing.T) {
+// A submission ends the trials of an interrupted one, but hardly waits for a frozen node. It spares the commands that it
+// changes itself, even if their group is down and needs no trial.
+func TestCancelOutdatedTrials(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		doc, _, st := changeOfChecks(1, "")
-		doc.Part = "team"
-		st.Members = append(st.Members,
+		before, after, st := changeOfChecks(4, "")
+		after.Part = "team"
+		copy(before.Checks[1:], after.Checks[1:])
+		after.Checks[1].Interval++
+		after.Checks[2].Timeout++
+		after.Checks = append(after.Checks, fsm.Check{Name: "no command", TCP: ":80"})
+		members := append(st.Members,
 			nodestatus.MemberStatus{Name: "dead", Instance: "dead", Role: "member"},
 			nodestatus.MemberStatus{Name: "w", Instance: "w", Role: "witness", Alive: true})
 		var mu sync.Mutex
-		got := map[string]string{}
+		got := map[string]*trialCancellation{}
 		start := time.Now()
-		warnings, err := tryChecks(t.Context(), doc, doc, st,
+		cancelOutdatedTrials(t.Context(), before, after, members,
 			func(ctx context.Context, instance string, req trialRequest) ([]checktrial.Result, error) {
 				<-ctx.Done()
 				mu.Lock()
 				defer mu.Unlock()
-				got[instance] = req.Part
+				got[instance] = req.Cancel
 				return nil, ctx.Err()
 			})
-		if took := time.Since(start); warnings != nil || err != nil || took != idleNodeTime {
-			t.Errorf("tryChecks() = %q, %v after %v, want no warning or error after %v", warnings, err, took, idleNodeTime)
+		if took := time.Since(start); took != cancelTime {
+			t.Errorf("cancelOutdatedTrials() took %v with silent members, want %v", took, cancelTime)
 		}
-		if diff := cmp.Diff(map[string]string{"n1": "team", "n2": "team"}, got); diff != "" {
-			t.Errorf("the parts in the requests, by node, differ (-want +got):\n%s", diff)
+		want := &trialCancellation{Part: "team", Except: []string{"g0", "g2"}}
+		if diff := cmp.Diff(map[string]*trialCancellation{"n1": want, "n2": want}, got); diff != "" {
+			t.Errorf("the requests, by node, differ (-want +got):\n%s", diff)
 		}
 	})
 }

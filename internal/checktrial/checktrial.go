@@ -195,16 +195,14 @@ func conditionsOf(g *fsm.Group, old, next index) (all []condition) {
 			continue
 		}
 		previous := old.checks[name]
-		hasOtherService := check.OwnerOnly && old.users[name] != next.users[name]
-		isSame := previous != nil && testsTheSame(*previous, *check) && !hasOtherService
-		wasRequired := isSame && previous.Weight == 0 && slices.Contains(was.Checks, name)
+		wasRequired := isUnchanged(name, old, next) && previous.Weight == 0 && slices.Contains(was.Checks, name)
 		c := condition{
 			subject: "check " + name,
 			check:   check,
 			query:   Query{Run: check, Groups: next.users[name]},
 			isNew:   startsReleasing || !wasRequired || check.Timeout < previous.Timeout,
 		}
-		if isSame && check.Timeout == previous.Timeout {
+		if !needsTrial(name, old, next) {
 			c.query = Query{Configured: name}
 		} else if check.Command != nil && previous == nil {
 			c.query.Replaces = removedCommands(was, old, next)
@@ -233,6 +231,30 @@ func conditionsOf(g *fsm.Group, old, next index) (all []condition) {
 		}
 	}
 	return all
+}
+
+// ChangedCommands returns the names of the health checks whose commands a plan for the change may run, whatever the
+// status of the cluster.
+func ChangedCommands(before, after *fsm.Document) (names []string) {
+	old, next := newIndex(before), newIndex(after)
+	for _, c := range after.Checks {
+		if c.Command != nil && needsTrial(c.Name, old, next) {
+			names = append(names, c.Name)
+		}
+	}
+	return names
+}
+
+// needsTrial reports whether the current result of a health check in next, if any, is invalid after the change.
+func needsTrial(name string, old, next index) bool {
+	return !isUnchanged(name, old, next) || next.checks[name].Timeout != old.checks[name].Timeout
+}
+
+// isUnchanged reports whether a health check in next tests the same service in the same way as in old.
+func isUnchanged(name string, old, next index) bool {
+	previous, check := old.checks[name], next.checks[name]
+	hasOtherService := check.OwnerOnly && old.users[name] != next.users[name]
+	return previous != nil && testsTheSame(*previous, *check) && !hasOtherService
 }
 
 // removedCommands returns the health checks of g that run a command, and that the change removes.

@@ -44,12 +44,8 @@ func (c *Checker) Current(check string) Result {
 // Try runs each trial once, as the check would run if it were configured, and returns the results
 // in the same order. It reports nothing, and does not affect the results of the configured checks.
 // When ctx is done, it returns without the remaining results, and the commands continue.
-//
-// The trials belong to a change of the named part of the configuration. Commands that are left from an
-// earlier call for that part are cancelled, unless they have been configured or are among the trials.
-func (c *Checker) Try(ctx context.Context, part string, trials []Trial) []Result {
-	specs, configured := c.trialSpecs(trials)
-	c.gate.supersedePart(part, slices.Concat(specs, configured))
+func (c *Checker) Try(ctx context.Context, trials []Trial) []Result {
+	specs := c.trialSpecs(trials)
 	var mu sync.Mutex
 	results := make([]Result, len(trials))
 	var wg sync.WaitGroup
@@ -76,8 +72,17 @@ func (c *Checker) Try(ctx context.Context, part string, trials []Trial) []Result
 	return slices.Clone(results)
 }
 
-// trialSpecs returns the specs of the trials, and those of the checks that should be running.
-func (c *Checker) trialSpecs(trials []Trial) (specs, configured []spec) {
+// CancelTrials cancels the commands that Try has left running for a part of the configuration, because the user has
+// submitted that part again. It spares those that have been configured, and those of the named health checks, whose
+// next trial or commit decides on them.
+func (c *Checker) CancelTrials(part string, except []string) {
+	c.mu.Lock()
+	configured := c.desired
+	c.mu.Unlock()
+	c.gate.supersedePart(part, except, configured)
+}
+
+func (c *Checker) trialSpecs(trials []Trial) (specs []spec) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, t := range trials {
@@ -87,7 +92,7 @@ func (c *Checker) trialSpecs(trials []Trial) (specs, configured []spec) {
 		}
 		specs = append(specs, s)
 	}
-	return specs, c.desired
+	return specs
 }
 
 // runTrial runs the check once, unless ctx is done first. A command that has begun does not end with ctx;

@@ -28,7 +28,7 @@ func scriptCheck(name string, argv ...string) fsm.Check {
 func TestTrialHasTheEnvironmentOfTheCheck(t *testing.T) {
 	check := scriptCheck("app", "/bin/sh", "-c", `echo "$QUORATE_CHECK,$QUORATE_NODE,$QUORATE_GROUP"; exit 1`)
 	check.Timeout = time.Minute
-	got := New(Options{Node: "n1"}).Try(t.Context(), "", []Trial{{Check: check, Groups: "web db"}})[0]
+	got := New(Options{Node: "n1"}).Try(t.Context(), []Trial{{Check: check, Groups: "web db"}})[0]
 	if want := "app,n1,web db"; !got.Known || got.Failure.Output != want {
 		t.Errorf("Try() = %+v, want a failure with the output %q", got, want)
 	}
@@ -39,7 +39,7 @@ func TestTrialNamesItsTargetButNoSecret(t *testing.T) {
 	must.Do(t, l.Close())
 	url := fmt.Sprintf("http://user:hunter2@%s/hunter2?token=hunter2", l.Addr())
 	check := fsm.Check{Name: "app", HTTP: &fsm.HTTPCheck{URL: url}, Timeout: time.Minute}
-	got := New(Options{}).Try(t.Context(), "", []Trial{{Check: check}})[0]
+	got := New(Options{}).Try(t.Context(), []Trial{{Check: check}})[0]
 	if text := got.Failure.String(); text == "" || strings.Contains(text, "hunter2") {
 		t.Errorf("Try() fails with %q, want an error without the secrets in the URL", text)
 	}
@@ -70,7 +70,9 @@ func TestTrialDoesNotOverlapWithCheck(t *testing.T) {
 					doc := fsm.Document{Checks: []fsm.Check{scriptCheck("app", "/bin/locking")}}
 					h := start(t, doc, map[string]func(context.Context) error{"app": script, "renamed": script})
 					time.Sleep(delay)
-					for _, got := range h.Try(t.Context(), "", []Trial{tried, tried}) {
+					second := tried
+					second.Groups = "other"
+					for _, got := range h.Try(t.Context(), []Trial{tried, second}) {
 						if got != (Result{Known: true}) {
 							t.Errorf("Try() = %+v, want a pass", got)
 						}
@@ -108,7 +110,7 @@ func TestTrialTimeLimits(t *testing.T) {
 				check.Timeout = tc.timeout
 				ctx, cancel := context.WithTimeout(t.Context(), limit)
 				defer cancel()
-				got := h.Try(ctx, "", []Trial{{Check: check}})[0]
+				got := h.Try(ctx, []Trial{{Check: check}})[0]
 				if got.Known != (tc.want != "") || got.Failure.Text != tc.want {
 					t.Errorf("Try() = %+v, want the failure %q", got, tc.want)
 				}
@@ -140,7 +142,7 @@ func TestSlowTrialHarmsNoCheck(t *testing.T) {
 		check.Timeout = time.Minute
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
-		h.Try(ctx, "", []Trial{{Check: check}})
+		h.Try(ctx, []Trial{{Check: check}})
 		if n := otherRuns.Load(); n < 5 {
 			t.Errorf("a check with an interval of 1s ran %d times during a trial of 5s, want at least 5", n)
 		}
@@ -225,7 +227,7 @@ func TestCommittedCheckSharesItsTrial(t *testing.T) {
 		check.Interval, check.Timeout = time.Minute, time.Minute
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
-		h.Try(ctx, "", []Trial{{Check: check}})
+		h.Try(ctx, []Trial{{Check: check}})
 		h.Update(fsm.Document{Checks: []fsm.Check{check}})
 		time.Sleep(4 * time.Second)
 		if got, runs := h.Current("app"), h.runCount("app"); got != (Result{Known: true}) || runs != 1 {
@@ -250,7 +252,7 @@ func lockingScript(isLocked *atomic.Bool, took time.Duration) func(context.Conte
 func (h *harness) tryFor(t *testing.T, limit time.Duration, trial Trial) Result {
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
-	return h.Try(ctx, "", []Trial{trial})[0]
+	return h.Try(ctx, []Trial{trial})[0]
 }
 
 // The lock of a slow script outlasts a request that is refused or interrupted.
@@ -336,12 +338,12 @@ func TestLaterSubmissionEndsAbandonedTrial(t *testing.T) {
 	for name, tc := range map[string]struct {
 		isCommitted bool
 		part        string
-		trials      []Trial
+		changed     []string
 		wantKilled  bool
 	}{
 		"earlier configuration": {wantKilled: true},
 		"another part":          {part: "team"},
-		"same change":           {trials: []Trial{trial}},
+		"same change":           {changed: []string{"new"}},
 		"after the commit":      {isCommitted: true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -356,9 +358,7 @@ func TestLaterSubmissionEndsAbandonedTrial(t *testing.T) {
 					h.Update(document(slow))
 				}
 				h.setProbe("app", fail)
-				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-				defer cancel()
-				h.Try(ctx, tc.part, tc.trials)
+				h.CancelTrials(tc.part, tc.changed)
 				time.Sleep(time.Second)
 				hasResumed := h.Current("app").Failure.Text != ""
 				if got := wasKilled.Load(); got != tc.wantKilled || hasResumed != tc.wantKilled {
@@ -377,7 +377,7 @@ func TestOutdatedTrialEndsWithItsRequest(t *testing.T) {
 		h := start(t, doc, map[string]func(context.Context) error{"app": pass, "new": waitForTimeout})
 		hangs := scriptCheck("new", "/bin/hangs")
 		hangs.Timeout = time.Minute
-		time.AfterFunc(time.Second, func() { h.Try(t.Context(), "", nil) })
+		time.AfterFunc(time.Second, func() { h.CancelTrials("", nil) })
 		h.tryFor(t, 5*time.Second, Trial{Check: hangs, Replaces: []string{"app"}})
 		h.setProbe("app", fail)
 		time.Sleep(doc.Checks[0].Interval + time.Millisecond)
@@ -397,13 +397,55 @@ func TestOutdatedTrialSurvivesItsCommit(t *testing.T) {
 		})
 		slow := scriptCheck("new", "/bin/slow")
 		slow.Timeout = time.Minute
-		time.AfterFunc(time.Second, func() { h.Try(t.Context(), "", nil) })
+		time.AfterFunc(time.Second, func() { h.CancelTrials("", nil) })
 		h.tryFor(t, 5*time.Second, Trial{Check: slow, Replaces: []string{"app"}})
 		time.Sleep(commitMargin / 2)
 		h.Update(document(slow))
 		time.Sleep(2 * commitMargin)
 		if wasKilled.Load() {
 			t.Error("the trial was killed, want it to become the first run of the committed check")
+		}
+	})
+}
+
+// The user interrupts a change and submits it again. The old script must not run between two trials, because the commit
+// would kill it.
+func TestRepeatedChangeKillsNoRun(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var kills atomic.Int32
+		slow := func(ctx context.Context) error {
+			if !syncx.Sleep(ctx, 4*time.Second) {
+				kills.Add(1)
+			}
+			return nil
+		}
+		old, next := scriptCheck("app", "/bin/slow"), scriptCheck("app", "/bin/slow", "--new")
+		old.Timeout, next.Timeout = time.Minute, time.Minute
+		h := start(t, document(old), map[string]func(context.Context) error{"app": slow})
+		time.Sleep(8500 * time.Millisecond) // shortly before the end of the second run
+		h.tryFor(t, 2*time.Second, Trial{Check: next})
+		if got := h.tryFor(t, 5*time.Second, Trial{Check: next}); got != (Result{Known: true}) {
+			t.Errorf("the second Try() = %+v, want the pass of the first", got)
+		}
+		h.Update(document(next))
+		time.Sleep(10 * time.Second)
+		if n := kills.Load(); n != 0 {
+			t.Errorf("%d runs were killed, want none", n)
+		}
+	})
+}
+
+// The user interrupts a change, repairs its script, and submits the same file while the broken script still runs.
+func TestRepeatedChangeIgnoresEarlierFailure(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		failSlowly := func(ctx context.Context) error { time.Sleep(2 * time.Second); return fail(ctx) }
+		h := start(t, fsm.Document{}, map[string]func(context.Context) error{"app": failSlowly})
+		check := scriptCheck("app", "/bin/check")
+		check.Timeout = time.Minute
+		h.tryFor(t, time.Second, Trial{Check: check})
+		h.setProbe("app", pass)
+		if got := h.tryFor(t, 5*time.Second, Trial{Check: check}); got != (Result{Known: true}) {
+			t.Errorf("Try() of the repaired script = %+v, want a pass", got)
 		}
 	})
 }
@@ -464,7 +506,7 @@ func TestTrialsAreLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		slow := func(context.Context) error { time.Sleep(time.Second); return nil }
 		h := start(t, fsm.Document{}, map[string]func(context.Context) error{"": slow})
-		h.Try(t.Context(), "", slices.Repeat([]Trial{{Check: fsm.Check{Timeout: time.Minute}}}, 3*maxConcurrentTrials))
+		h.Try(t.Context(), slices.Repeat([]Trial{{Check: fsm.Check{Timeout: time.Minute}}}, 3*maxConcurrentTrials))
 		if took := time.Since(h.started); took != 3*time.Second {
 			t.Errorf("Try() of three times the concurrency limit took %v, want three rounds of 1s", took)
 		}

@@ -50,6 +50,11 @@ func (t *turn) isRunOf(s spec) bool {
 		t.spec.groups == s.groups && t.spec.takeover == s.takeover && reflect.DeepEqual(a.Command, b.Command)
 }
 
+// isPendingTrialOf reports whether t is a trial that has yet to produce a result for s.
+func (t *turn) isPendingTrialOf(s spec) bool {
+	return t.isTrial() && t.isRunOf(s) && !syncx.IsClosed(t.done)
+}
+
 // supersede marks t as outdated, unless it is a run of one of the health checks that the user wants now.
 func (t *turn) supersede(want []spec) {
 	if t.onOutdated != nil && !syncx.IsClosed(t.done) && !slices.ContainsFunc(want, t.isRunOf) {
@@ -96,13 +101,13 @@ func (g *trialGate) supersedeCheck(name string, want []spec) {
 	}
 }
 
-// supersedePart supersedes the trials of a part of the configuration that the user has submitted again.
-func (g *trialGate) supersedePart(part string, want []spec) {
+// supersedePart supersedes the trials of a part of the configuration, except those of the named health checks.
+func (g *trialGate) supersedePart(part string, except []string, want []spec) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, turns := range g.turns {
 		for _, t := range turns {
-			if t.isTrial() && t.spec.check.Part == part {
+			if t.isTrial() && t.spec.check.Part == part && !slices.Contains(except, t.spec.check.Name) {
 				t.supersede(want)
 			}
 		}
@@ -139,7 +144,7 @@ func (g *trialGate) takeTurn(ctx context.Context, s spec, yieldsToTrial bool, ru
 		case !other.isTrial(): // a run of an earlier definition, which has been cancelled
 		case !other.isRunOf(s):
 			await(ctx, other.released)
-		case !syncx.IsClosed(other.done):
+		case other.isPendingTrialOf(s):
 			if await(ctx, other.done) && other.hasResult {
 				return other
 			}
@@ -152,6 +157,10 @@ func (g *trialGate) takeTurn(ctx context.Context, s spec, yieldsToTrial bool, ru
 // runTrial calls run in its turn among the runs of the trial's health check and of those in replaces. It returns
 // false if request ends before that. The context for run is derived from lifetime, and so outlasts the request.
 // want has all trials of the request.
+//
+// If the same trial is still in progress for an earlier request, its pass counts for this one too. The replaced health
+// check would otherwise run between the two, where the commit may kill it. A failure does not count, because the user
+// may have repaired the script since.
 func (g *trialGate) runTrial(
 	request, lifetime context.Context, s spec, replaces []string, want []spec, run probe,
 ) (hasResult bool, _ error) {
@@ -183,7 +192,10 @@ func (g *trialGate) runTrial(
 		other.supersede(want)
 	}
 	for _, other := range ahead {
-		await(request, other.done)
+		isSame := other.isPendingTrialOf(s)
+		if await(request, other.done) && isSame && other.hasResult && other.err == nil {
+			return true, nil
+		}
 	}
 	if request.Err() == nil {
 		t.run(ctx, run)
