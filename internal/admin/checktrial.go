@@ -48,7 +48,7 @@ const (
 // A CheckRunner runs this node's health checks; see health.Checker.
 type CheckRunner interface {
 	Try(ctx context.Context, trials []health.Trial) []health.Result
-	CancelTrials(part string, except []string)
+	CancelTrials(part string, revision uint64, except []string)
 	Current(check string) health.Result
 }
 
@@ -62,8 +62,9 @@ type trialRequest struct {
 
 // A trialCancellation has the arguments of CheckRunner.CancelTrials.
 type trialCancellation struct {
-	Part   string   `json:"part"`
-	Except []string `json:"except,omitempty"`
+	Part     string   `json:"part"`
+	Revision uint64   `json:"revision"`
+	Except   []string `json:"except,omitempty"`
 }
 
 // A trialFunc sends a request to the member with the given instance ID, which can be this node.
@@ -124,7 +125,11 @@ func tryChecks(
 func cancelOutdatedTrials(
 	ctx context.Context, before, after *fsm.Document, members []nodestatus.MemberStatus, ask trialFunc,
 ) {
-	req := trialRequest{Cancel: &trialCancellation{Part: after.Part, Except: checktrial.ChangedCommands(before, after)}}
+	req := trialRequest{Cancel: &trialCancellation{
+		Part:     after.Part,
+		Revision: before.Revision,
+		Except:   checktrial.ChangedCommands(before, after),
+	}}
 	ctx, cancel := context.WithTimeout(ctx, cancelTime)
 	defer cancel()
 	forEachParallel(members, func(m nodestatus.MemberStatus) {
@@ -184,7 +189,7 @@ func (n *Node) runTrial(ctx context.Context, req trialRequest) ([]checktrial.Res
 		return nil, errors.New("this node holds no VIPs for a cluster")
 	}
 	if req.Cancel != nil {
-		n.Checks.CancelTrials(req.Cancel.Part, req.Cancel.Except)
+		n.Checks.CancelTrials(req.Cancel.Part, req.Cancel.Revision, req.Cancel.Except)
 		return nil, nil
 	}
 	if len(req.Queries) > maxTrialQueries {

@@ -38,7 +38,7 @@ func (f failingChecks) Try(_ context.Context, trials []health.Trial) []health.Re
 	return slices.Repeat([]health.Result{f.Current("")}, len(trials))
 }
 
-func (failingChecks) CancelTrials(string, []string) {}
+func (failingChecks) CancelTrials(string, uint64, []string) {}
 
 // changeOfChecks returns a change of the health check of each of n groups, which n1 serves.
 func changeOfChecks(n int, argument string) (before, after *fsm.Document, st nodestatus.Status) {
@@ -123,7 +123,7 @@ func TestTryChecksGivesUpOnSilentNode(t *testing.T) {
 func TestCancelOutdatedTrials(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		before, after, st := changeOfChecks(4, "")
-		after.Part = "team"
+		before.Revision, after.Part = 7, "team"
 		copy(before.Checks[1:], after.Checks[1:])
 		after.Checks[1].Interval++
 		after.Checks[2].Timeout++
@@ -145,7 +145,7 @@ func TestCancelOutdatedTrials(t *testing.T) {
 		if took := time.Since(start); took != cancelTime {
 			t.Errorf("cancelOutdatedTrials() took %v with silent members, want %v", took, cancelTime)
 		}
-		want := &trialCancellation{Part: "team", Except: []string{"g0", "g2"}}
+		want := &trialCancellation{Part: "team", Revision: 7, Except: []string{"g0", "g2"}}
 		if diff := cmp.Diff(map[string]*trialCancellation{"n1": want, "n2": want}, got); diff != "" {
 			t.Errorf("the requests, by node, differ (-want +got):\n%s", diff)
 		}

@@ -73,13 +73,15 @@ func (c *Checker) Try(ctx context.Context, trials []Trial) []Result {
 }
 
 // CancelTrials cancels the commands that Try has left running for a part of the configuration, because the user has
-// submitted that part again. It spares those that have been configured, and those of the named health checks, whose
-// next trial or commit decides on them.
-func (c *Checker) CancelTrials(part string, except []string) {
+// submitted that part again, based on the given revision. It spares those that have been configured, and those of the
+// named health checks, whose next trial or commit decides on them.
+func (c *Checker) CancelTrials(part string, revision uint64, except []string) {
 	c.mu.Lock()
-	configured := c.desired
+	configured, isBehind := c.desired, c.revision < revision
 	c.mu.Unlock()
-	c.gate.supersedePart(part, except, configured)
+	if !isBehind { // otherwise a command may be configured in a revision that has yet to arrive
+		c.gate.supersedePart(part, except, configured)
+	}
 }
 
 func (c *Checker) trialSpecs(trials []Trial) (specs []spec) {

@@ -338,12 +338,14 @@ func TestLaterSubmissionEndsAbandonedTrial(t *testing.T) {
 	for name, tc := range map[string]struct {
 		isCommitted bool
 		part        string
+		revision    uint64
 		changed     []string
 		wantKilled  bool
 	}{
 		"earlier configuration": {wantKilled: true},
 		"another part":          {part: "team"},
 		"same change":           {changed: []string{"new"}},
+		"commit yet to arrive":  {revision: 1},
 		"after the commit":      {isCommitted: true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -358,7 +360,7 @@ func TestLaterSubmissionEndsAbandonedTrial(t *testing.T) {
 					h.Update(document(slow))
 				}
 				h.setProbe("app", fail)
-				h.CancelTrials(tc.part, tc.changed)
+				h.CancelTrials(tc.part, tc.revision, tc.changed)
 				time.Sleep(time.Second)
 				hasResumed := h.Current("app").Failure.Text != ""
 				if got := wasKilled.Load(); got != tc.wantKilled || hasResumed != tc.wantKilled {
@@ -370,6 +372,30 @@ func TestLaterSubmissionEndsAbandonedTrial(t *testing.T) {
 	}
 }
 
+// The user interrupts a change whose script hangs, and then configures that script beside the one that it was to replace.
+func TestCommitResumesCheckThatIsKept(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		app, hangs := scriptCheck("app", "/bin/check"), scriptCheck("new", "/bin/hangs")
+		hangs.Timeout = time.Minute
+		var wasKilled atomic.Bool
+		h := start(t, document(app), map[string]func(context.Context) error{
+			"app": pass,
+			"new": func(ctx context.Context) error { wasKilled.Store(!syncx.Sleep(ctx, time.Hour)); return nil },
+		})
+		h.tryFor(t, 2*time.Second, Trial{Check: hangs, Replaces: []string{"app"}})
+		h.setProbe("app", fail)
+		h.Update(document(app, hangs))
+		synctest.Wait()
+		if got := h.Current("app"); got.Failure.Text == "" {
+			t.Errorf("Current() = %+v after the commit, want the failure of the service", got)
+		}
+		h.tryFor(t, time.Second, Trial{Check: scriptCheck("app", "/bin/check", "--new")})
+		if wasKilled.Load() {
+			t.Error("a trial of the kept check has killed the first run of the other, want no effect")
+		}
+	})
+}
+
 // The user turns back while the first change still waits for its trial, which is then refused or stale.
 func TestOutdatedTrialEndsWithItsRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -377,7 +403,7 @@ func TestOutdatedTrialEndsWithItsRequest(t *testing.T) {
 		h := start(t, doc, map[string]func(context.Context) error{"app": pass, "new": waitForTimeout})
 		hangs := scriptCheck("new", "/bin/hangs")
 		hangs.Timeout = time.Minute
-		time.AfterFunc(time.Second, func() { h.CancelTrials("", nil) })
+		time.AfterFunc(time.Second, func() { h.CancelTrials("", 0, nil) })
 		h.tryFor(t, 5*time.Second, Trial{Check: hangs, Replaces: []string{"app"}})
 		h.setProbe("app", fail)
 		time.Sleep(doc.Checks[0].Interval + time.Millisecond)
@@ -397,7 +423,7 @@ func TestOutdatedTrialSurvivesItsCommit(t *testing.T) {
 		})
 		slow := scriptCheck("new", "/bin/slow")
 		slow.Timeout = time.Minute
-		time.AfterFunc(time.Second, func() { h.CancelTrials("", nil) })
+		time.AfterFunc(time.Second, func() { h.CancelTrials("", 0, nil) })
 		h.tryFor(t, 5*time.Second, Trial{Check: slow, Replaces: []string{"app"}})
 		time.Sleep(commitMargin / 2)
 		h.Update(document(slow))

@@ -34,7 +34,11 @@ type turn struct {
 	// onOutdated cancels the run, possibly later. It is nil for a run that a trial must wait for.
 	onOutdated func()
 	done       chan struct{} // closed once the run has ended, or will never begin
-	released   chan struct{} // closed up to commitMargin after done; only a trial has it
+
+	// Only a trial has these. release closes released, which ends the pause of the health checks that the trial replaces.
+	// It is called when the trial's health check has been configured, and otherwise up to commitMargin after done.
+	release  func()
+	released chan struct{}
 
 	// The result, once done is closed. There is none if the run has not begun or was cancelled.
 	hasResult bool
@@ -71,7 +75,7 @@ func (t *turn) run(ctx context.Context, run probe) {
 }
 
 // enter queues t for the named health checks, and returns the turns that are ahead of it.
-func (g *trialGate) enter(t *turn, names ...string) (ahead []*turn, leave func()) {
+func (g *trialGate) enter(t *turn, names ...string) (ahead []*turn) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, name := range names {
@@ -80,14 +84,18 @@ func (g *trialGate) enter(t *turn, names ...string) (ahead []*turn, leave func()
 	for _, name := range names {
 		mapsx.Set(&g.turns, name, append(g.turns[name], t))
 	}
-	return ahead, func() {
-		g.mu.Lock()
-		defer g.mu.Unlock()
-		for _, name := range names {
-			g.turns[name] = slices.DeleteFunc(g.turns[name], func(other *turn) bool { return other == t })
-			if len(g.turns[name]) == 0 {
-				delete(g.turns, name)
-			}
+	return ahead
+}
+
+// leave removes t from the queues of the named health checks.
+func (g *trialGate) leave(t *turn, names ...string) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, name := range names {
+		if rest := slices.DeleteFunc(g.turns[name], func(other *turn) bool { return other == t }); len(rest) > 0 {
+			g.turns[name] = rest
+		} else {
+			delete(g.turns, name)
 		}
 	}
 }
@@ -136,8 +144,8 @@ func (g *trialGate) takeTurn(ctx context.Context, s spec, yieldsToTrial bool, ru
 	if yieldsToTrial {
 		t.onOutdated = cancel
 	}
-	ahead, leave := g.enter(t, s.check.Name)
-	defer leave()
+	ahead := g.enter(t, s.check.Name)
+	defer g.leave(t, s.check.Name)
 	defer close(t.done)
 	for _, other := range ahead {
 		switch {
@@ -145,6 +153,7 @@ func (g *trialGate) takeTurn(ctx context.Context, s spec, yieldsToTrial bool, ru
 		case !other.isRunOf(s):
 			await(ctx, other.released)
 		case other.isPendingTrialOf(s):
+			other.release() // the change may have kept a health check that its first attempt replaced
 			if await(ctx, other.done) && other.hasResult {
 				return other
 			}
@@ -178,14 +187,18 @@ func (g *trialGate) runTrial(
 			}
 		})
 	}
-	ahead, leave := g.enter(t, append([]string{s.check.Name}, replaces...)...)
+	t.release = sync.OnceFunc(func() {
+		close(t.released)
+		g.leave(t, replaces...)
+	})
+	ahead := g.enter(t, append([]string{s.check.Name}, replaces...)...)
 	defer close(t.done)
 	go func() {
 		defer cancel()
 		<-t.done
 		syncx.Sleep(ctx, commitMargin) // no commit follows a cancelled trial
-		close(t.released)
-		leave()
+		t.release()
+		g.leave(t, s.check.Name)
 	}()
 	// The newest turn is cancelled first. It could otherwise begin when its predecessor ends, only to be killed.
 	for _, other := range slices.Backward(ahead) {
