@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorate/quorate/election/peerlink"
@@ -78,11 +79,27 @@ func (c Commands) guardChange(
 	if c.Shadow {
 		return nil, nil
 	}
-	cancelOutdatedTrials(ctx, before, after, st.Members, c.askForTrial)
-	if r.skipsTrial {
+	isRejected := cancelOutdatedTrials(ctx, before, after, st.Members, c.askForTrial)
+	switch {
+	case r.skipsTrial:
 		return nil, nil
+	case isRejected: // a user who turned back on that member could not end the trial of a command that hangs
+		return tryChecks(ctx, before, after, st, withoutCommands(c.askForTrial))
 	}
 	return tryChecks(ctx, before, after, st, c.askForTrial)
+}
+
+// withoutCommands returns a trialFunc that runs no command, and has no result for it.
+func withoutCommands(ask trialFunc) trialFunc {
+	return func(ctx context.Context, instance string, req trialRequest) ([]checktrial.Result, error) {
+		req.Queries = slicesx.Map(req.Queries, func(q checktrial.Query) checktrial.Query {
+			if q.Run != nil && q.Run.Command != nil {
+				return checktrial.Query{}
+			}
+			return q
+		})
+		return ask(ctx, instance, req)
+	}
 }
 
 // tryChecks returns an error if the change from before to after would take down a group that is up.
@@ -121,10 +138,10 @@ func tryChecks(
 
 // cancelOutdatedTrials has the running members cancel the commands that an interrupted or refused change of the same
 // part has left running, so that the health checks that wait for them resume. It spares what may be an earlier attempt
-// at this change.
+// at this change. It reports whether a member has rejected the request, because it knows no trials.
 func cancelOutdatedTrials(
 	ctx context.Context, before, after *fsm.Document, members []nodestatus.MemberStatus, ask trialFunc,
-) {
+) bool {
 	req := trialRequest{Cancel: &trialCancellation{
 		Part:     after.Part,
 		Revision: before.Revision,
@@ -132,11 +149,16 @@ func cancelOutdatedTrials(
 	}}
 	ctx, cancel := context.WithTimeout(ctx, cancelTime)
 	defer cancel()
+	var isRejected atomic.Bool
 	forEachParallel(members, func(m nodestatus.MemberStatus) {
 		if (m.Alive || m.Indirect) && m.Role == fsm.Member.String() {
-			_, _ = ask(ctx, m.Instance, req) // otherwise the commands end at their timeout
+			_, err := ask(ctx, m.Instance, req) // if it does not arrive, the commands end at their timeout
+			if e, ok := errors.AsType[*peerlink.RemoteError](err); ok && !errors.Is(e, context.DeadlineExceeded) {
+				isRejected.Store(true)
+			}
 		}
 	})
+	return isRejected.Load()
 }
 
 // truncateQueries returns as many queries as fit into one request.

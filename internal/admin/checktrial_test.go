@@ -16,6 +16,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
+	"github.com/quorate/quorate/election/peerlink"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/checktrial"
@@ -150,6 +151,34 @@ func TestCancelOutdatedTrials(t *testing.T) {
 			t.Errorf("the requests, by node, differ (-want +got):\n%s", diff)
 		}
 	})
+}
+
+// An older member rejects the cancellation. One that is merely slow or unreachable must not turn off the trial.
+func TestCancelOutdatedTrialsReportsRejection(t *testing.T) {
+	before, after, st := changeOfChecks(1, "")
+	for _, tc := range []struct {
+		err  error
+		want bool
+	}{
+		{&peerlink.RemoteError{Code: "failed", Text: "no nonce"}, true},
+		{&peerlink.RemoteError{Code: "timeout"}, false},
+		{errors.New("connection refused"), false},
+		{nil, false},
+	} {
+		ask := func(context.Context, string, trialRequest) ([]checktrial.Result, error) { return nil, tc.err }
+		if got := cancelOutdatedTrials(t.Context(), before, after, st.Members, ask); got != tc.want {
+			t.Errorf("cancelOutdatedTrials() = %t after the reply %#v, want %t", got, tc.err, tc.want)
+		}
+	}
+}
+
+func TestTryChecksWithoutCommands(t *testing.T) {
+	before, after, st := changeOfChecks(2, "")
+	after.Checks[1] = fsm.Check{Name: "g1", TCP: ":81"}
+	_, err := tryChecks(t.Context(), before, after, st, withoutCommands(answerWith(failingChecks("refused"))))
+	if want := "would take down g1:"; err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("tryChecks() = %v, want an error with %q, for the health check that is no command", err, want)
+	}
 }
 
 func TestTryChecksOfManyGroups(t *testing.T) {

@@ -16,7 +16,7 @@ import (
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
-// A Query asks a node for one result. Exactly one of Run, Configured and Interface is set. Queries
+// A Query asks a node for one result. At most one of Run, Configured and Interface is set. Queries
 // are sent to other nodes, which may run another release.
 type Query struct {
 	// Run is a health check to run once, because the node does not run it in this form yet.

@@ -55,7 +55,7 @@ func (p *Plan) Judge(results map[string][]Result) (v Verdict) {
 	for _, n := range p.Nodes {
 		if untried := j.untried(n); untried != nil {
 			v.Warnings = append(v.Warnings, fmt.Sprintf("%s: no result for %s, which counts as a pass. The node "+
-				"may be unreachable or run an older release, or the health check or its service may be slow",
+				"may be unreachable, a node may run an older release, or the health check or its service may be slow",
 				n.Name, humanize.JoinTruncated(untried)))
 		}
 	}
