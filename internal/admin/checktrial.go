@@ -71,8 +71,7 @@ type trialCancellation struct {
 // A trialFunc sends a request to the member with the given instance ID, which can be this node.
 type trialFunc func(ctx context.Context, instance string, req trialRequest) ([]checktrial.Result, error)
 
-// guardChange cancels the trials that a change makes outdated, and then tries its own health checks unless it skips
-// that.
+// guardChange cancels the trials that a change makes outdated. Unless r.skipsTrial is set, it then calls tryChecks.
 func (c Commands) guardChange(
 	ctx context.Context, r configChange, before, after *fsm.Document, st nodestatus.Status,
 ) (warnings []string, _ error) {
@@ -83,7 +82,7 @@ func (c Commands) guardChange(
 	switch {
 	case r.skipsTrial:
 		return nil, nil
-	case isRejected: // a user who turned back on that member could not end the trial of a command that hangs
+	case isRejected: // reverting the change on that member could not cancel the trial of a command that hangs
 		return tryChecks(ctx, before, after, st, withoutCommands(c.askForTrial))
 	}
 	return tryChecks(ctx, before, after, st, c.askForTrial)
@@ -138,7 +137,7 @@ func tryChecks(
 
 // cancelOutdatedTrials has the running members cancel the commands that an interrupted or refused change of the same
 // part has left running, so that the health checks that wait for them resume. It spares what may be an earlier attempt
-// at this change. It reports whether a member has rejected the request, because it knows no trials.
+// at this change. It reports whether a member has rejected the request, because it does not support trials.
 func cancelOutdatedTrials(
 	ctx context.Context, before, after *fsm.Document, members []nodestatus.MemberStatus, ask trialFunc,
 ) bool {
