@@ -93,30 +93,21 @@ func (m *mergedInstance) hasDifferentPriorities() bool {
 	return slices.ContainsFunc(m.instances, func(in *instance) bool { return in.Priority != m.first().Priority })
 }
 
-var (
-	// startsInBackground matches a line that leaves a process running.
-	startsInBackground = regexp.MustCompile(`\b(?:nohup|setsid|start-stop-daemon)\s|[^&|>]&\s*\)?$`)
-	// restartsService matches a line that starts a service.
-	restartsService = regexp.MustCompile(`\b(?:systemctl|service|rc-service|init\.d)\b.*\b(?:re)?start\b`)
-	// trapsTermination matches a line that installs a handler which SIGTERM would run.
-	trapsTermination = regexp.MustCompile(`\btrap\s.*\s(?:(?:SIG)?TERM|15|EXIT|0)\b`)
-)
-
 // reportScriptIdioms reports the differences that matter only to scripts with certain commands.
 func (t *translation) reportScriptIdioms(fsys fs.FS, doc fsm.Document) {
 	origins := t.scriptOrigins()
-	for _, m := range installed.Search(fsys, doc, startsInBackground) {
+	for _, m := range installed.Search(fsys, doc, installed.StartsInBackground) {
 		t.report(origins.find(m.Path), Changed, "%s starts a background process, which keeps running, but "+
 			"is killed when the daemon stops; start a service with systemctl instead",
 			m.Location)
 	}
-	for _, m := range installed.Search(fsys, fsm.Document{Checks: doc.Checks}, restartsService) {
+	for _, m := range installed.Search(fsys, fsm.Document{Checks: doc.Checks}, installed.StartsService) {
 		if !t.isStandalone() {
 			t.report(origins.find(m.Path), Changed, "%s starts a service, which must be safe to repeat: after a "+
 				"failure on the owner, all nodes run the script once more", m.Location)
 		}
 	}
-	for _, m := range installed.Search(fsys, fsm.Document{Checks: doc.Checks}, trapsTermination) {
+	for _, m := range installed.Search(fsys, fsm.Document{Checks: doc.Checks}, installed.TrapsTermination) {
 		t.report(origins.find(m.Path), Changed, "%s sets a trap, which does not run at the timeout: keepalived sends "+
 			"SIGTERM, but quorate SIGKILL; to get SIGTERM, run the script under timeout(1) with a shorter limit",
 			m.Location)

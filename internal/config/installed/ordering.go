@@ -19,12 +19,6 @@ import (
 var (
 	// runsAtStop matches the keys of the hooks that a stopping daemon runs.
 	runsAtStop = regexp.MustCompile(`hooks\.(?:backup|fault|stop)$`)
-	// systemctlCall matches a call of systemctl. Its group holds the arguments.
-	systemctlCall = regexp.MustCompile(`\bsystemctl\s([^;&|()<>]*)`)
-	// skipsOrdering matches the options with which systemctl does not wait for other jobs.
-	skipsOrdering = regexp.MustCompile(`--no-block|ignore-dependencies`)
-	// serviceCall matches the older commands that call systemctl. Its groups hold the unit and the verb.
-	serviceCall = regexp.MustCompile(`(?:(?:^|[\s/;&|(])service\s+|/init\.d/)([\w@.-]+)\s+([a-z-]+)`)
 	// jobVerbs lists the systemctl commands that queue a job, except for start.
 	jobVerbs = []string{"stop", "reload", "restart", "try-restart", "reload-or-restart", "try-reload-or-restart"}
 )
@@ -57,12 +51,12 @@ func (r *reviewer) checkOrdering(s source, after []string) {
 	if s.file == "" { // a script may serve all states, and start the service only on the owner
 		verbs = append([]string{"start"}, verbs...)
 	}
-	for _, l := range s.lines {
-		for _, name := range awaitedUnits(l.text, verbs) {
+	for _, p := range s.pipelines {
+		for _, name := range awaitedUnits(p, verbs) {
 			isNamed := func(listed string) bool { return listed == name || listed == name+".service" }
 			if i := slices.IndexFunc(after, isNamed); i >= 0 {
 				r.warn(fmt.Sprintf("%s waits for systemctl, but %s has After=%s, so the hook can hang while the daemon stops",
-					s.location(l), unitfile.Daemon, after[i]), fixJobMode)
+					s.location(p.line), unitfile.Daemon, after[i]), fixJobMode)
 			}
 		}
 	}
@@ -70,14 +64,21 @@ func (r *reviewer) checkOrdering(s source, after []string) {
 
 // awaitedUnits returns the arguments that follow one of the verbs in each call of systemctl that waits
 // for an ordered job.
-func awaitedUnits(line string, verbs []string) (names []string) {
-	line = serviceCall.ReplaceAllString(line, ";systemctl $2 $1")
-	for _, call := range systemctlCall.FindAllStringSubmatch(line, -1) {
-		args := strings.FieldsFunc(call[1], func(r rune) bool { return strings.ContainsRune(" \t\"'", r) })
+func awaitedUnits(p *pipeline, verbs []string) (names []string) {
+	for _, c := range p.commands {
+		if service, verb := c.serviceCall(); slices.Contains(verbs, verb) { // these call systemctl
+			names = append(names, service)
+		}
+		args, _ := c.argsOf("systemctl")
 		verb := slices.IndexFunc(args, func(arg string) bool { return slices.Contains(verbs, arg) })
-		if verb >= 0 && !skipsOrdering.MatchString(call[1]) {
+		if verb >= 0 && !slices.ContainsFunc(args, skipsOrdering) {
 			names = append(names, args[verb+1:]...)
 		}
 	}
 	return names
+}
+
+// skipsOrdering reports whether systemctl does not wait for other jobs if it has this argument.
+func skipsOrdering(arg string) bool {
+	return arg == "--no-block" || strings.HasSuffix(arg, "ignore-dependencies")
 }

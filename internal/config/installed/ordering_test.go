@@ -17,7 +17,7 @@ func TestReviewOrdering(t *testing.T) {
 
 		dropIn:       {Data: []byte("[Unit]\r\n#After=db.service\r\nAfter = srv.mount \\\r\n app.service\r\n")},
 		"opt/notify": {Data: []byte("#!/bin/sh\nsystemctl stop db; systemctl -q reload 'app' >/dev/null\n")},
-		"opt/other":  {Data: []byte("#!/bin/sh\n# systemctl stop app\nsystemctl stop db && logger app\nsystemctl start app\n")},
+		"opt/other":  {Data: []byte("#!/bin/sh\n# systemctl stop app\nsystemctl stop db && logger 'systemctl stop app'\nsystemctl start app\n")},
 	}
 	review := func(doc fsm.Document) []config.Problem {
 		return reviewOrdering(root, doc, unitfile.Load(root, unitfile.Daemon))

@@ -15,15 +15,10 @@ import (
 const maxNesting = 16
 
 var (
-	assignment = regexp.MustCompile(`^[A-Za-z_]\w*=`)
 	// interpreterName matches the programs, other than shells, whose first operand is a script.
 	interpreterName = regexp.MustCompile(`^(?:python|perl|ruby|php|lua|node)[\d.]*$`)
 	// inlineCode matches the options with which an interpreter takes no script file.
 	inlineCode = regexp.MustCompile(`^-[a-zA-Z]*[cemr]$`)
-	// shellCode matches the option -c of a shell, which may be combined with others.
-	shellCode = regexp.MustCompile(`^-[a-z]*c[a-z]*$`)
-	// commandPrefixes are the words of a shell that are followed by a command.
-	commandPrefixes = []string{"!", "{", "if", "then", "elif", "else", "while", "until", "do", "exec", "time"}
 )
 
 // A wrapper is a program that runs its arguments as a command, without changing the user.
@@ -74,7 +69,7 @@ type programFinder struct {
 // inCommand returns the absolute paths of the programs, scripts and interpreters that argv executes.
 // It does not look for the commands inside a script file.
 func (f programFinder) inCommand(argv []string) []string {
-	for len(argv) > 0 && (assignment.MatchString(argv[0]) || slices.Contains(commandPrefixes, argv[0])) {
+	for len(argv) > 0 && (isAssignment(argv[0]) || argv[0] == "exec") {
 		if value, ok := strings.CutPrefix(argv[0], "PATH="); ok {
 			f.searchPath = strings.ReplaceAll(value, "$PATH", f.searchPath)
 		}
@@ -108,9 +103,10 @@ func (f programFinder) inArguments(argv []string) []string {
 		if options, command := splitOptions(args); len(options) == 0 || slices.Equal(options, []string{"-n"}) {
 			return f.inCommand(command)
 		}
-	case name == "." || name == "source" || shellName.FindString(name) == name:
+	case name == "." || name == "source" || isShell(name):
 		options, operands := splitOptions(args, "-o", "-eo", "-euo")
-		if len(operands) > 0 && slices.ContainsFunc(options, shellCode.MatchString) {
+		isInline := slices.ContainsFunc(options, func(option string) bool { return hasOptionLetter(option, "c") })
+		if len(operands) > 0 && isInline {
 			return f.inShellText(operands[0])
 		}
 		return scriptOperand(operands)
@@ -123,8 +119,10 @@ func (f programFinder) inArguments(argv []string) []string {
 }
 
 func (f programFinder) inShellText(text string) (files []string) {
-	for _, argv := range splitCommands(text) {
-		files = append(files, f.inCommand(argv)...)
+	for _, p := range (shellReader{}).read(parseShell(text)) {
+		for _, argv := range p.commands {
+			files = append(files, f.inCommand(argv)...)
+		}
 	}
 	return files
 }

@@ -2,14 +2,11 @@ package installed
 
 import (
 	"io/fs"
-	"path"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
-	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 // A Host is the machine on which health checks and hooks are reviewed.
@@ -42,10 +39,6 @@ func (h Host) Review(doc fsm.Document) []config.Problem {
 		}
 	}
 	return p
-}
-
-func isKeepalived(processOrUnit string) bool {
-	return processOrUnit == "keepalived" || processOrUnit == "keepalived.service"
 }
 
 // checkName returns the name of the health check in a key such as checks.web.command.
@@ -93,100 +86,12 @@ func (r *reviewer) warn(text string, fix remedy) {
 }
 
 func (r *reviewer) reviewCommand(c fsm.CommandCheck, sources []source) {
-	usesKeepalived := false
+	needsKeepalived := false
 	for _, s := range sources {
-		usesKeepalived = r.checkKeepalived(s) || usesKeepalived
+		needsKeepalived = r.checkKeepalived(s) || needsKeepalived
 	}
-	if r.isCheck && !usesKeepalived {
+	if r.isCheck && !needsKeepalived {
 		r.checkCanFail(c.Argv, sources)
-		r.checkFindsOwnShell(c.Argv)
-	}
-}
-
-var (
-	// keepalivedUse matches a command that controls or looks for the keepalived process. It does
-	// not match other paths with that name, such as /etc/keepalived/check.sh.
-	keepalivedUse = regexp.MustCompile(`\b(?:systemctl|service|rc-service|supervisorctl|killall|pkill|pidof|pgrep|ps)(?:\s[^>]*?)?` +
-		`[\s"']keepalived(?:\.service)?(?:$|[\s"';&|)` + "`" + `])|/init\.d/keepalived\b|/keepalived\.pid\b`)
-	commandSeparator = regexp.MustCompile(`;|&&|\|\|`)
-	stopsProcess     = regexp.MustCompile(`\b(?:stop|restart|kill|killall|pkill)\b`)
-	nullSignal       = regexp.MustCompile(`\s(?:-0|-s 0)\s`)
-)
-
-// checkKeepalived reports whether s controls or tests keepalived, and warns if that no longer has the
-// intended effect.
-func (r *reviewer) checkKeepalived(s source) (found bool) {
-	for _, l := range s.lines {
-		command, ok := slicesx.Find(commandSeparator.Split(l.text, -1), keepalivedUse.MatchString)
-		if !ok {
-			continue
-		}
-		found = true
-		failsOver := r.isCheck && stopsProcess.MatchString(command) && !nullSignal.MatchString(command)
-		switch {
-		case failsOver && r.stopMovesGroups, !failsOver && r.keepalivedRuns:
-		case !r.isCheck:
-			r.warn(s.location(l)+" controls or tests keepalived, which no longer manages the VIPs",
-				fixRemoveCommand)
-		case failsOver:
-			r.warn(s.location(l)+" fails over by stopping keepalived, which has no effect on quorate, "+
-				"so the VIP would stay on a node whose service is down",
-				fixReplaceStop)
-		default:
-			r.warn(s.location(l)+" tests keepalived, which will no longer be running", fixTestService)
-		}
-	}
-	return found
-}
-
-var (
-	// alwaysSucceeds matches a line whose last command cannot fail.
-	alwaysSucceeds = regexp.MustCompile(`(?:(?:^|;|\|\|)\s*(?:exit 0|(?:/usr)?(?:/bin/)?true|:)|^[^&]*\|\s*wc(?: -\w+)?)\s*;?$`)
-	// exitsEarly matches anything with which a script could fail before its last command.
-	exitsEarly = regexp.MustCompile(`\b(?:exit|exec|kill|source|trap|eval|errexit|pipefail)\b|\bset\s+-\w*[eu]|` +
-		`(?:^|[;&|]\s*)\.\s|\$\{\w+:?\?`)
-	// grepsItself matches a search of the full process list, which always finds the grep process.
-	grepsItself = regexp.MustCompile(`^(?:/\S*/)?ps\s+(?:-ef|-?aux|ax)\w*\s*\|\s*` +
-		`(?:/\S*/)?grep\s+(?:-[qic]+\s+)?["']?\w[\w-]*["']?\s*(?:>\s*/dev/null)?$`)
-)
-
-// checkCanFail warns about a health check that passes whatever the state of the service.
-func (r *reviewer) checkCanFail(argv []string, sources []source) {
-	s := sources[0]
-	switch {
-	case len(sources) > 1 && sources[1].file == argv[0] && sources[1].isShell():
-		s = sources[1]
-	case !isShellCommand(argv) && path.Base(argv[0]) != "true":
-		return
-	}
-	if len(s.lines) == 0 || strings.Contains(s.shebang, " -") { // options such as -e
-		return
-	}
-	last := s.lines[len(s.lines)-1]
-	reason := "always exits with status 0"
-	if grepsItself.MatchString(last.text) {
-		reason = "always finds its own grep process"
-	} else if !alwaysSucceeds.MatchString(last.text) {
-		return
-	}
-	for _, l := range s.lines {
-		if exitsEarly.MatchString(strings.ReplaceAll(l.text, "exit 0", "")) {
-			return
-		}
-	}
-	r.warn(s.location(last)+" "+reason+", so the health check can never move a group",
-		fixExitStatus)
-}
-
-// searchesCommandLines matches pgrep -f with a plain name, followed by another command. The shell
-// cannot replace itself with such a pgrep, so it is still there to be found.
-var searchesCommandLines = regexp.MustCompile(`\bpgrep\s+-[acil]*f[acil]*\s+["']?[\w/][\w./ -]*["']?` +
-	`(?:\s*\d?>\S*\s*\S*)*\s*(?:\||&&|;\s*\S)`)
-
-// checkFindsOwnShell warns about sh -c with a pgrep that matches the arguments of that shell.
-func (r *reviewer) checkFindsOwnShell(argv []string) {
-	if isShellCommand(argv) && argv[1] == "-c" && searchesCommandLines.MatchString(argv[2]) {
-		r.warn("pgrep -f finds the shell that runs the command, even if the service is down",
-			fixNoShell)
+		r.checkFindsOwnShell(c.Argv, sources[0])
 	}
 }

@@ -58,6 +58,38 @@ func TestReviewCheckScript(t *testing.T) {
 		". /etc/functions\nrequire_ok\nexit 0": "",
 		"pidof nginx && ps -C nginx | wc -l":   "",
 		"[ $(ps -C nginx | wc -l) -gt 1 ]":     "",
+		"! true":                               "",
+		"! ps -ef | grep nginx":                "",
+		"test -f ${PID:?}\nexit 0":             "",
+		"set -o nounset\necho $PID\nexit 0":    "",
+
+		// Quotes, comments, here-documents and continued lines.
+		`curl -f x || { logger "try #1 failed"; exit 1; }` + "\nexit 0": "",
+		`logger "advice: systemctl stop keepalived"` + "\ncurl -f x":    "",
+		"echo now run systemctl stop keepalived\ncurl -f x":             "",
+		"cat <<EOF\nsystemctl stop keepalived\nEOF\ncurl -f x":          "",
+		"curl -f x &&\n  true":                                              "",
+		"curl -f x \\\n  && \\\n  exit 0":                                   "",
+		"curl -f x || echo 'down; exit 1'\nexit 0":                          "(line 3) always exits",
+		"pidof nginx || systemctl stop \\\n  keepalived":                    "(line 2) " + stops,
+		"pidof nginx ||\n  systemctl 'stop' \"keepalived\"":                 "(line 3) " + stops,
+		"# \xbc\xec\xb2\xe2\npidof nginx || pkill keepalived":               stops, // a comment in GBK
+		"if pidof nginx; then\n systemctl stop keepalived\n# no fi follows": "",
+
+		// Commands that run other commands.
+		"pidof nginx || sudo -n systemctl stop keepalived":           stops,
+		"pidof nginx || retry 3 /bin/systemctl stop keepalived":      stops,
+		"pidof nginx || su root -c 'pkill keepalived'":               stops,
+		"pidof nginx || bash -ec \"sleep 1; pkill keepalived\"":      stops,
+		"unit=keepalived\npidof nginx || systemctl stop \"${unit}\"": "(line 3) " + stops,
+		"stop='systemctl stop keepalived'\npidof nginx || $stop":     "(line 3) " + stops,
+		"f=/run/keepalived.pid\npidof nginx || kill $(<$f)":          stops,
+		"ps -ef | grep keepalived | awk '{print $2}' | xargs kill":   stops,
+		"[[ -f /run/keepalived.pid ]]":                               tests,
+		"ps -ef | grep '[n]ginx' | grep -v keepalived":               "",
+		"systemctl status nginx | logger -t keepalived":              "",
+		"x='eval $x; eval $x'\neval $x":                              "",
+		"x=a\n" + strings.Repeat("x=$x$x\n", 64) + "pidof $x":        "",
 	} {
 		root := fstest.MapFS{"opt/c.sh": {Data: []byte("#!/bin/sh\n" + body + "\n")}}
 		wantProblem(t, body, Host{Root: root}.Review(commandCheck("", "/opt/c.sh")), want)
@@ -68,6 +100,8 @@ func TestReviewConfiguration(t *testing.T) {
 	root := fstest.MapFS{
 		"opt/stop.sh":   {Data: []byte("pidof nginx || pkill keepalived\n")},
 		"opt/strict.sh": {Data: []byte("#!/bin/sh -e\npidof nginx\nexit 0\n")},
+		"opt/stop.py":   {Data: []byte("#!/usr/bin/python3\nimport os\nos.system('pkill keepalived')\n")},
+		"opt/quiet.py":  {Data: []byte("#!/usr/bin/python3\n# os.system('pkill keepalived')\nprint('pkill keepalived')\n")},
 		"opt/binary":    {Data: []byte("#!\x00 pkill keepalived")},
 	}
 	check := func(c fsm.Check) fsm.Document { return fsm.Document{Checks: []fsm.Check{c}} }
@@ -79,18 +113,23 @@ func TestReviewConfiguration(t *testing.T) {
 		doc  fsm.Document
 		want string
 	}{
-		"program in /root":    {commandCheck("", "/root/check.sh"), ""},
-		"keepalived process":  {check(fsm.Check{Process: "keepalived"}), "fails on every node"},
-		"keepalived unit":     {check(fsm.Check{Systemd: "keepalived.service"}), "fails on every node"},
-		"via an interpreter":  {commandCheck("", "/bin/bash", "/opt/stop.sh"), "/opt/stop.sh (line 1) fails over"},
-		"true":                {commandCheck("", "/bin/true"), "always exits with status 0"},
-		"inline exit 0":       {commandCheck("", "/bin/sh", "-c", "exit 0"), "always exits with status 0"},
-		"imported exit 0":     {imported("exit 0"), "always exits with status 0"},
-		"pgrep in a shell":    {commandCheck("", "/bin/sh", "-c", "pgrep -f app >&- || exit 1"), "finds the shell"},
-		"pgrep with brackets": {commandCheck("", "/bin/sh", "-c", "pgrep -f 'a[p]p' || exit 1"), ""},
-		"imported pgrep":      {imported("pgrep -f app || exit 1"), ""},
-		"errexit in shebang":  {commandCheck("", "/opt/strict.sh"), ""},
-		"binary":              {commandCheck("", "/opt/binary"), ""},
+		"program in /root":          {commandCheck("", "/root/check.sh"), ""},
+		"keepalived process":        {check(fsm.Check{Process: "keepalived"}), "fails on every node"},
+		"keepalived unit":           {check(fsm.Check{Systemd: "keepalived.service"}), "fails on every node"},
+		"via an interpreter":        {commandCheck("", "/bin/bash", "/opt/stop.sh"), "/opt/stop.sh (line 1) fails over"},
+		"shell command in Python":   {commandCheck("", "/opt/stop.py"), "/opt/stop.py (line 3) fails over"},
+		"message in Python":         {commandCheck("", "/opt/quiet.py"), ""},
+		"message as an argument":    {commandCheck("", "/opt/alert", "run systemctl stop keepalived"), ""},
+		"pgrep as the last command": {commandCheck("", "/bin/sh", "-c", "cd /; pgrep -f app"), ""},
+		"pgrep that is counted":     {commandCheck("", "/bin/sh", "-c", "n=$(pgrep -fc app); [ $n -gt 1 ]"), ""},
+		"true":                      {commandCheck("", "/bin/true"), "always exits with status 0"},
+		"inline exit 0":             {commandCheck("", "/bin/sh", "-c", "exit 0"), "always exits with status 0"},
+		"imported exit 0":           {imported("exit 0"), "always exits with status 0"},
+		"pgrep in a shell":          {commandCheck("", "/bin/sh", "-c", "pgrep -f app >&- || exit 1"), "finds the shell"},
+		"pgrep with brackets":       {commandCheck("", "/bin/sh", "-c", "pgrep -f 'a[p]p' || exit 1"), ""},
+		"imported pgrep":            {imported("pgrep -f app || exit 1"), ""},
+		"errexit in shebang":        {commandCheck("", "/opt/strict.sh"), ""},
+		"binary":                    {commandCheck("", "/opt/binary"), ""},
 		"hook for keepalived": {hook("systemctl reload keepalived"),
 			"hooks.active: the command controls or tests keepalived"},
 		"hook that succeeds": {hook("systemctl start srv.mount || true"), ""},

@@ -2,7 +2,8 @@ package installed
 
 import (
 	"io/fs"
-	"regexp"
+	"slices"
+	"strings"
 
 	"github.com/quorate/quorate/fsm"
 )
@@ -13,9 +14,35 @@ type Match struct {
 	Location string // the subject for a message, such as "/opt/check.sh (line 3)"
 }
 
-// Search returns the first line that matches pattern in each command of doc, and in each script in
-// root that the commands name. It ignores comments and the scripts of packages.
-func Search(root fs.FS, doc fsm.Document, pattern *regexp.Regexp) (matches []Match) {
+// An Idiom is something that a script does.
+type Idiom func(*pipeline) bool
+
+var (
+	// StartsInBackground is a command that leaves a process running.
+	StartsInBackground Idiom = func(p *pipeline) bool {
+		return p.background || p.has("nohup", "setsid", "start-stop-daemon")
+	}
+	// StartsService is a command that starts or restarts a service.
+	StartsService Idiom = func(p *pipeline) bool {
+		return slices.ContainsFunc(p.commands, func(c command) bool {
+			args, _ := c.argsOf("systemctl", "rc-service")
+			_, verb := c.serviceCall()
+			isStart := func(arg string) bool { return arg == "start" || strings.HasSuffix(arg, "restart") }
+			return isStart(verb) || slices.ContainsFunc(args, isStart)
+		})
+	}
+	// TrapsTermination is a command that installs a handler which SIGTERM would run.
+	TrapsTermination Idiom = func(p *pipeline) bool {
+		return slices.ContainsFunc(p.commands, func(c command) bool {
+			args, _ := c.argsOf("trap")
+			return len(args) > 1 && command(args[1:]).has("SIGTERM", "TERM", "15", "EXIT", "0")
+		})
+	}
+)
+
+// Search returns the first line with the idiom in each command of doc, and in each script in root
+// that the commands name. It ignores the scripts of packages.
+func Search(root fs.FS, doc fsm.Document, idiom Idiom) (matches []Match) {
 	seen := map[string]bool{}
 	for _, a := range doc.Actions() {
 		c, ok := a.Does.(fsm.CommandCheck)
@@ -23,11 +50,8 @@ func Search(root fs.FS, doc fsm.Document, pattern *regexp.Regexp) (matches []Mat
 			continue
 		}
 		for _, s := range loadSources(root, c.Argv, seen) {
-			for _, l := range s.lines {
-				if !s.isSystemScript() && pattern.MatchString(l.text) {
-					matches = append(matches, Match{a.Path, s.location(l)})
-					break
-				}
+			if i := slices.IndexFunc(s.pipelines, idiom); i >= 0 && !s.isSystemScript() {
+				matches = append(matches, Match{a.Path, s.location(s.pipelines[i].line)})
 			}
 		}
 	}

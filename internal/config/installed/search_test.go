@@ -1,7 +1,6 @@
 package installed
 
 import (
-	"regexp"
 	"testing"
 	"testing/fstest"
 )
@@ -10,8 +9,29 @@ func TestSearchIgnoresScriptsOfPackages(t *testing.T) {
 	script := &fstest.MapFile{Data: []byte("#!/bin/sh\nnohup app\n")}
 	root := fstest.MapFS{"usr/sbin/service": script, "opt/service": script}
 	for program, want := range map[string]int{"/usr/sbin/service": 0, "/opt/service": 1} {
-		if got := Search(root, commandCheck("", program), regexp.MustCompile("nohup")); len(got) != want {
+		if got := Search(root, commandCheck("", program), StartsInBackground); len(got) != want {
 			t.Errorf("Search() in %s = %v, want %d matches", program, got, want)
+		}
+	}
+}
+
+func TestSearchIdioms(t *testing.T) {
+	idioms := map[string]Idiom{"background": StartsInBackground, "service": StartsService, "trap": TrapsTermination}
+	for text, want := range map[string]string{
+		"app & sleep 1":                    "background",
+		"{ app; app; } &":                  "background",
+		"systemctl \\\n restart app":       "service",
+		"/etc/init.d/app start":            "service",
+		"trap 'rm /run/x' INT TERM":        "trap",
+		"trap 'exit 0' HUP":                "",
+		"logger 'run nohup app &'":         "",
+		"echo 'the service did not start'": "",
+	} {
+		for name, idiom := range idioms {
+			got := Search(fstest.MapFS{}, commandCheck("", "/bin/sh", "-c", text), idiom)
+			if found := len(got) > 0; found != (name == want) {
+				t.Errorf("Search(%q, %s) found a match = %t, want %t", text, name, found, !found)
+			}
 		}
 	}
 }

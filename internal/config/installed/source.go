@@ -9,11 +9,12 @@ import (
 	"slices"
 	"strings"
 
+	"mvdan.cc/sh/v3/syntax"
+
 	"github.com/quorate/quorate/internal/config"
 )
 
-// This file finds the text of the command and scripts that a health check or hook runs. It matches
-// common shell idioms with regular expressions, and is not a shell parser.
+// This file finds and parses the command and the scripts that a health check or hook runs.
 
 const (
 	maxScriptSize = 256 << 10 // bytes; larger files are not examined
@@ -22,27 +23,20 @@ const (
 
 // A source is a command line, or a script that it names.
 type source struct {
-	file    string // path of the script; empty for the command line
-	shebang string // the script's #! line, if any
-	lines   []sourceLine
-}
-
-// A sourceLine is a non-empty line without its comment.
-type sourceLine struct {
-	number int
-	text   string
+	file    string       // path of the script; empty for the command line
+	shebang string       // the script's #! line, if any
+	tree    *syntax.File // nil unless a shell runs the source, and it parses
+	// pipelines lists what the source runs, also through another shell.
+	pipelines []*pipeline
 }
 
 // location names a line in messages. Messages never quote a line, which may contain a password.
-func (s source) location(l sourceLine) string {
+func (s source) location(line int) string {
 	if s.file == "" {
 		return "the command"
 	}
-	return fmt.Sprintf("%s (line %d)", s.file, l.number)
+	return fmt.Sprintf("%s (line %d)", s.file, line)
 }
-
-// isShell reports whether a shell runs s, which is the case unless it names another interpreter.
-func (s source) isShell() bool { return s.shebang == "" || shellName.MatchString(s.shebang) }
 
 // isSystemScript reports whether the script probably comes from a package. Such scripts handle many
 // situations, most of which do not occur in a health check or hook.
@@ -50,50 +44,94 @@ func (s source) isSystemScript() bool {
 	return s.file != "" && isUnder(s.file, "/bin", "/sbin", "/usr/bin", "/usr/sbin", "/usr/lib", "/etc/init.d")
 }
 
-var (
-	comment = regexp.MustCompile(`(?:^|\s)#.*`)
-	// absolutePath matches a path at the start of a word, which excludes the path of a URL.
-	absolutePath = regexp.MustCompile(`(?:^|[\s"'=<>(;|&` + "`" + `])(/[\w.+@/-]+)`)
-	shellName    = regexp.MustCompile(`\b(?:ba|da|k|z)?sh\b`)
-)
+func isShell(program string) bool {
+	return slices.Contains([]string{"sh", "ash", "bash", "dash", "ksh", "mksh", "zsh"}, path.Base(program))
+}
 
+// systemCall matches a line of Python, Perl or the like that passes a string to a shell. Its first
+// group holds a string in double quotes, and its second one in single quotes.
+var systemCall = regexp.MustCompile(`^[^#"']*\b(?:system|[pP]open|run|\w*call|\w*output)\(\s*(?:"([^"]*)"|'([^']*)')`)
+
+// newSource parses text. A script that does not parse has no pipelines, and so causes no warning.
 func newSource(file, text string) source {
 	s := source{file: file}
 	if strings.HasPrefix(text, "#!") {
 		s.shebang, _, _ = strings.Cut(text, "\n")
 	}
-	for i, line := range strings.Split(text, "\n") {
-		if line = strings.TrimSpace(comment.ReplaceAllString(line, "")); line != "" {
-			s.lines = append(s.lines, sourceLine{i + 1, line})
+	reader := shellReader{variables: map[string]string{}}
+	addInline := func(line int, script string) {
+		for _, p := range reader.read(parseShell(script)) {
+			p.line = line
+			s.pipelines = append(s.pipelines, p)
 		}
 	}
+	if s.shebang == "" || slices.ContainsFunc(strings.Fields(s.shebang[len("#!"):]), isShell) {
+		s.tree = parseShell(text)
+		s.pipelines = reader.read(s.tree)
+	} else {
+		for i, line := range strings.Split(text, "\n") {
+			if m := systemCall.FindStringSubmatch(line); m != nil {
+				addInline(i+1, m[1]+m[2])
+			}
+		}
+	}
+	budget := maxScriptSize // ends the recursion of x='eval $x'; eval $x
+	for i := 0; i < len(s.pipelines); i++ {
+		for _, c := range s.pipelines[i].commands {
+			if script := inlineScript(c); script != "" && len(script) <= budget {
+				budget -= len(script)
+				addInline(s.pipelines[i].line, script)
+			}
+		}
+	}
+	slices.SortStableFunc(s.pipelines, func(a, b *pipeline) int { return a.line - b.line })
 	return s
+}
+
+// inlineScript returns the text that c passes to a shell, if any.
+func inlineScript(c command) string {
+	for i, word := range c {
+		if text, ok := config.ShellText(c[i:]); ok {
+			return text
+		}
+		name, args := path.Base(word), c[i+1:]
+		switch {
+		case len(args) == 0 || slices.Contains(messagePrinters, name):
+			return ""
+		case name == "eval":
+			return strings.Join(args, " ")
+		case name == "trap":
+			return args[0]
+		case name == "ssh":
+			return args[len(args)-1]
+		case isShell(name) || name == "su" || name == "runuser" || name == "flock":
+			option := slices.IndexFunc(args[:len(args)-1], func(arg string) bool { return hasOptionLetter(arg, "c") })
+			if option >= 0 && !slices.Contains(args[:option], "--") {
+				return args[option+1]
+			}
+		}
+	}
+	return ""
 }
 
 // shellText returns the script of a command of the form sh -c SCRIPT, or of the form that the
 // keepalived importer writes.
 func shellText(argv []string) (text string, ok bool) {
-	if len(argv) >= 3 && argv[1] == "-c" && shellName.MatchString(path.Base(argv[0])) {
+	if len(argv) >= 3 && argv[1] == "-c" && isShell(argv[0]) {
 		return argv[2], true
 	}
 	return config.ShellText(argv)
 }
 
-// isShellCommand reports whether argv passes a script to a shell.
-func isShellCommand(argv []string) bool {
-	_, ok := shellText(argv)
-	return ok
-}
-
 // loadSources returns the command line, followed by the scripts in root that it names. It skips the
 // files in seen, and adds the others to it.
 func loadSources(root fs.FS, argv []string, seen map[string]bool) []source {
-	text, isShell := shellText(argv)
-	if !isShell {
-		text = strings.Join(argv, " ")
+	text, ok := shellText(argv)
+	if !ok {
+		text = config.ShellQuote(argv)
 	}
 	out := []source{newSource("", text)}
-	for _, name := range findPaths(text) {
+	for _, name := range out[0].paths() {
 		if len(out) > maxScripts {
 			break
 		}
@@ -110,9 +148,17 @@ func loadSources(root fs.FS, argv []string, seen map[string]bool) []source {
 	return out
 }
 
-func findPaths(text string) (out []string) {
-	for _, m := range absolutePath.FindAllStringSubmatch(text, -1) {
-		out = append(out, m[1])
+// paths returns the absolute paths among the words of s, and in the values of words such as --file=PATH.
+func (s source) paths() (out []string) {
+	for _, p := range s.pipelines {
+		for _, word := range append(slices.Concat(p.commands...), p.inputs...) {
+			if !path.IsAbs(word) {
+				_, word, _ = strings.Cut(word, "=")
+			}
+			if path.IsAbs(word) {
+				out = append(out, word)
+			}
+		}
 	}
 	return out
 }

@@ -1,0 +1,68 @@
+package installed
+
+import (
+	"slices"
+	"strings"
+)
+
+// This file finds the commands that control or test keepalived.
+
+// processTools are the programs that take the name of a service or process, or list such names.
+var processTools = []string{
+	"systemctl", "service", "rc-service", "supervisorctl", "killall", "pkill", "pidof", "pgrep", "ps",
+}
+
+// checkKeepalived reports whether s controls or tests keepalived, and warns if that no longer has the
+// intended effect.
+func (r *reviewer) checkKeepalived(s source) (found bool) {
+	for _, p := range s.pipelines {
+		if !usesKeepalived(p) {
+			continue
+		}
+		found = true
+		failsOver := r.isCheck && slices.ContainsFunc(p.commands, stopsProcess)
+		switch {
+		case failsOver && r.stopMovesGroups, !failsOver && r.keepalivedRuns:
+		case !r.isCheck:
+			r.warn(s.location(p.line)+" controls or tests keepalived, which no longer manages the VIPs",
+				fixRemoveCommand)
+		case failsOver:
+			r.warn(s.location(p.line)+" fails over by stopping keepalived, which has no effect on quorate, "+
+				"so the VIP would stay on a node whose service is down",
+				fixReplaceStop)
+		default:
+			r.warn(s.location(p.line)+" tests keepalived, which will no longer be running", fixTestService)
+		}
+	}
+	return found
+}
+
+// usesKeepalived reports whether p controls or looks for the keepalived process. Other paths with
+// that name, such as /etc/keepalived/check.sh, do not count.
+func usesKeepalived(p *pipeline) bool {
+	hasList := false // an earlier command lists services or processes
+	for _, c := range p.commands {
+		args, isTool := c.argsOf(processTools...)
+		if filter, ok := c.argsOf("grep", "egrep", "fgrep"); ok && hasList && !slices.Contains(filter, "-v") {
+			args = filter
+		}
+		hasList = hasList || isTool
+		namesKeepalived := slices.ContainsFunc(strings.Fields(strings.Join(args, " ")), isKeepalived)
+		if service, _ := c.serviceCall(); namesKeepalived || service == "keepalived" || c.has("keepalived.pid") {
+			return true
+		}
+	}
+	return command(p.inputs).has("keepalived.pid")
+}
+
+func isKeepalived(processOrUnit string) bool {
+	return processOrUnit == "keepalived" || processOrUnit == "keepalived.service"
+}
+
+// stopsProcess reports whether c stops a service or process. Signal 0 only tests for one.
+func stopsProcess(c command) bool {
+	if args, ok := c.argsOf("kill", "killall", "pkill"); ok {
+		return !slices.Contains(args, "-0") && !strings.Contains(strings.Join(args, " "), "-s 0 ")
+	}
+	return c.has("stop", "restart", "try-restart", "reload-or-restart", "try-reload-or-restart")
+}

@@ -1,0 +1,237 @@
+package installed
+
+import (
+	"path"
+	"slices"
+	"strings"
+
+	"mvdan.cc/sh/v3/syntax"
+)
+
+// This file reduces the syntax tree of a shell script to the commands that the script runs.
+
+// A command holds the words of a simple command, without quotes and redirections. Its assignments
+// come first. An expansion whose value is unknown appears as $NAME or as unknownValue.
+type command []string
+
+const unknownValue = "$?"
+
+// messagePrinters are the commands whose arguments are prose, even without quotes.
+var messagePrinters = []string{"echo", "printf", "logger", "wall"}
+
+// argsOf returns the words after the first one that names one of the programs. It accepts a program
+// at any position, because sudo, xargs or a function of the script may run it.
+func (c command) argsOf(programs ...string) (args []string, ok bool) {
+	for i, word := range c {
+		switch name := path.Base(word); {
+		case isAssignment(word):
+		case slices.Contains(programs, name):
+			return c[i+1:], true
+		case slices.Contains(messagePrinters, name):
+			return nil, false
+		}
+	}
+	return nil, false
+}
+
+// has reports whether c contains one of the programs or keywords, other than in a message.
+func (c command) has(names ...string) bool {
+	_, ok := c.argsOf(names...)
+	return ok
+}
+
+// serviceCall returns the service and the verb if c calls an init script, directly or with service.
+func (c command) serviceCall() (service, verb string) {
+	if args, _ := c.argsOf("service"); len(args) >= 2 {
+		return args[0], args[1]
+	}
+	i := slices.IndexFunc(c, func(word string) bool { return strings.Contains(word, "/init.d/") && !isAssignment(word) })
+	if i >= 0 {
+		if args, _ := c.argsOf(path.Base(c[i])); len(args) > 0 {
+			return path.Base(c[i]), args[0]
+		}
+	}
+	return "", ""
+}
+
+// hasOptionLetter reports whether word is a group of short options, such as -eu, with one of letters.
+func hasOptionLetter(word, letters string) bool {
+	return strings.HasPrefix(word, "-") && !strings.HasPrefix(word, "--") && strings.ContainsAny(word, letters)
+}
+
+// isAssignment reports whether word has the form NAME=VALUE.
+func isAssignment(word string) bool {
+	name, _, ok := strings.Cut(word, "=")
+	return ok && syntax.ValidName(name)
+}
+
+// A pipeline holds simple commands that are connected by pipes or by command substitution, such as
+// the two in kill $(pidof app). A substituted command precedes the one that uses its output.
+type pipeline struct {
+	line       int
+	commands   []command
+	inputs     []string // the files that it reads with <
+	background bool
+}
+
+// has reports whether one of the commands of p has one of the programs or keywords.
+func (p *pipeline) has(names ...string) bool {
+	return slices.ContainsFunc(p.commands, func(c command) bool { return c.has(names...) })
+}
+
+// parseShell returns the syntax tree of a script, or nil if the script does not parse.
+func parseShell(text string) *syntax.File {
+	// A shell accepts comments and messages in any encoding, but the parser requires UTF-8.
+	tree, err := syntax.NewParser().Parse(strings.NewReader(strings.ToValidUTF8(text, "?")), "")
+	if err != nil {
+		return nil
+	}
+	return tree
+}
+
+// maxValueSize is the longest value of a variable that is remembered, in bytes. Without a limit,
+// each x=$x$x would double the memory in use.
+const maxValueSize = 256
+
+// A shellReader lists the pipelines of a script.
+type shellReader struct {
+	// variables holds the value that was last assigned to each variable, in the order of the text.
+	// If it is nil, no variable is expanded.
+	variables map[string]string
+	pipelines []*pipeline
+}
+
+// read returns the pipelines of tree, which may be nil, in the order of the text.
+func (r shellReader) read(tree *syntax.File) []*pipeline {
+	if tree != nil {
+		for _, stmt := range tree.Stmts {
+			r.readStatement(stmt, nil)
+		}
+	}
+	return r.pipelines
+}
+
+// readStatement adds stmt to the pipeline p, or to a new one if p is nil.
+func (r *shellReader) readStatement(stmt *syntax.Stmt, p *pipeline) {
+	if p == nil {
+		p = &pipeline{line: int(stmt.Pos().Line())}
+		r.pipelines = append(r.pipelines, p)
+	}
+	p.background = p.background || stmt.Background
+	for _, redirect := range stmt.Redirs {
+		if redirect.Op == syntax.RdrIn {
+			p.inputs = append(p.inputs, r.text(redirect.Word))
+		}
+	}
+	var shared *pipeline // the statements of a list, a loop or a function each get their own
+	if _, isSimple := stmt.Cmd.(*syntax.CallExpr); isSimple || asPipe(stmt) != nil {
+		shared = p
+	}
+	syntax.Walk(stmt, func(node syntax.Node) bool {
+		inner, ok := node.(*syntax.Stmt)
+		if ok && inner != stmt {
+			r.readStatement(inner, shared)
+			return false
+		}
+		return true
+	})
+	if c := r.command(stmt); len(c) > 0 {
+		p.commands = append(p.commands, c)
+	}
+}
+
+// asPipe returns the last pipe of stmt, or nil if stmt has none.
+func asPipe(stmt *syntax.Stmt) *syntax.BinaryCmd {
+	if b, ok := stmt.Cmd.(*syntax.BinaryCmd); ok && (b.Op == syntax.Pipe || b.Op == syntax.PipeAll) {
+		return b
+	}
+	return nil
+}
+
+// command returns the words of stmt, and records its assignments. It returns nil for a compound
+// command.
+func (r *shellReader) command(stmt *syntax.Stmt) (c command) {
+	switch cmd := stmt.Cmd.(type) {
+	case *syntax.CallExpr:
+		c = r.assign(cmd.Assigns)
+		for _, word := range cmd.Args {
+			if _, isSplit := word.Parts[0].(*syntax.ParamExp); isSplit && len(word.Parts) == 1 {
+				c = append(c, strings.Fields(r.text(word))...)
+			} else {
+				c = append(c, r.text(word))
+			}
+		}
+	case *syntax.DeclClause: // export, local and the like
+		c = r.assign(cmd.Args)
+	case *syntax.TestClause:
+		c = command{"[["}
+		syntax.Walk(cmd, func(node syntax.Node) bool {
+			word, ok := node.(*syntax.Word)
+			if ok {
+				c = append(c, r.text(word))
+			}
+			return !ok
+		})
+	}
+	return c
+}
+
+// assign records the assignments, and returns them as words.
+func (r *shellReader) assign(assignments []*syntax.Assign) (words []string) {
+	for _, a := range assignments {
+		if a.Name == nil || a.Value == nil {
+			continue
+		}
+		value := r.text(a.Value)
+		words = append(words, a.Name.Value+"="+value)
+		if a.Append || a.Index != nil || len(value) > maxValueSize {
+			value = unknownValue
+		}
+		if r.variables != nil {
+			r.variables[a.Name.Value] = value
+		}
+	}
+	return words
+}
+
+var (
+	unescapeInQuotes = strings.NewReplacer(`\\`, `\`, `\"`, `"`, `\$`, `$`, "\\`", "`")
+	unescape         = strings.NewReplacer(`\\`, `\`, `\`, ``)
+)
+
+// text returns word without its quotes, and with the values of the known variables.
+func (r *shellReader) text(word *syntax.Word) string { return r.join(word.Parts, unescape) }
+
+func (r *shellReader) join(parts []syntax.WordPart, escapes *strings.Replacer) string {
+	var b strings.Builder
+	for _, part := range parts {
+		switch part := part.(type) {
+		case *syntax.Lit:
+			b.WriteString(escapes.Replace(part.Value))
+		case *syntax.SglQuoted:
+			b.WriteString(part.Value)
+		case *syntax.DblQuoted:
+			b.WriteString(r.join(part.Parts, unescapeInQuotes))
+		case *syntax.ParamExp:
+			b.WriteString(r.expand(part))
+		default:
+			b.WriteString(unknownValue)
+		}
+	}
+	return b.String()
+}
+
+// expand returns the value of $NAME or ${NAME}. Any other form, such as ${NAME%.*}, is unknown.
+func (r *shellReader) expand(e *syntax.ParamExp) string {
+	isPlain := e.Param != nil && !e.Excl && !e.Length && e.Index == nil && e.Slice == nil && e.Repl == nil && e.Exp == nil
+	if !isPlain {
+		return unknownValue
+	}
+	if value, ok := r.variables[e.Param.Value]; ok {
+		return value
+	}
+	return "$" + e.Param.Value
+}
+
+// commandOf returns the words of stmt if it is a simple command. It expands nothing.
+func commandOf(stmt *syntax.Stmt) command { return new(shellReader).command(stmt) }
