@@ -1,8 +1,11 @@
 package deploy
 
 import (
+	"bytes"
 	"cmp"
+	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -70,6 +73,27 @@ const (
 // onChange returns a value for onCall that runs command if the call would assign the VIP.
 func onChange(command string) string { return `case "$*" in *assign*|*create*) ` + command + ";; esac" }
 
+// afterSeconds returns a value for onSleep that runs command once, when the sleeps add up to seconds.
+func afterSeconds(seconds int, command string) string {
+	return fmt.Sprintf(`now=$(($(cat "$STATE.clock" 2>/dev/null) + $1)); echo $now >"$STATE.clock"
+[ $now -lt %d ] || [ -e "$STATE.fired" ] || { touch "$STATE.fired"; %s; }`, seconds, command)
+}
+
+// TestScriptsSetLocale checks that no shipped script depends on how its user's locale reads numbers,
+// sorts text or translates messages.
+func TestScriptsSetLocale(t *testing.T) {
+	must.Do(t, filepath.WalkDir(".", func(name string, entry fs.DirEntry, err error) error {
+		if err != nil || !entry.Type().IsRegular() {
+			return err
+		}
+		text, err := os.ReadFile(name)
+		if bytes.HasPrefix(text, []byte("#!")) && !bytes.Contains(text, []byte("\nexport LC_ALL=C")) {
+			t.Errorf("deploy/%s does not set its locale, want a line export LC_ALL=C", name)
+		}
+		return err
+	}))
+}
+
 // TestCloudAddress checks that the hook routes the VIP to its owner, and succeeds only if the cloud
 // confirms that.
 func TestCloudAddress(t *testing.T) {
@@ -83,7 +107,16 @@ func TestCloudAddress(t *testing.T) {
 		const ignoreChanges = `case "$*" in *assign*|*create*|*delete*) exit 0;; esac`
 		for name, c := range map[string]cloudCase{
 			"taken back":       {onSleep: "[ $1 != 2 ] || " + takeBack},
-			"taken back later": {onSleep: "[ $1 != 30 ] || " + takeBack},
+			"taken back later": {onSleep: afterSeconds(35, takeBack)},
+			"taken back for at most 3 s": {
+				// If the VIP is still routed elsewhere at the next sleep, the hook has missed it for good.
+				onSleep: `[ ! -e "$STATE.fired" ] || grep -qw here "$STATE" || ` + loseVIP + "\n" +
+					afterSeconds(10, takeBack+`; [ $1 -le 3 ] || `+loseVIP),
+			},
+			"taken back during an outage of the API": {
+				onSleep: afterSeconds(10, takeBack),
+				onCall:  `[ ! -e "$STATE.fired" ] || [ "$(cat "$STATE.clock")" -gt 200 ] || exit 254`,
+			},
 			"five calls refused": {
 				onCall: onChange(`echo >>"$STATE.calls"; [ "$(wc -l <"$STATE.calls")" -gt 5 ] || exit 254`),
 			},

@@ -7,6 +7,7 @@
 #   1.0.0+20261221.210500.0123abc         a later commit; sorts between 1.0.0 and 1.0.1
 #   … .dirty                              with uncommitted changes
 set -eu
+export LC_ALL=C
 cd "$(dirname "$0")/.."
 version=$(cat internal/release/VERSION)
 if ! commit=$(TZ=UTC git log -1 --abbrev=7 --date=format-local:%Y%m%d.%H%M%S --format=%cd.%h 2>/dev/null); then

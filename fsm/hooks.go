@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"slices"
 	"strings"
 	"time"
 
@@ -16,7 +17,7 @@ type Hooks struct {
 	Active, Backup, Fault []string `secret:"arguments"`
 	// Time after which the command and its children are killed; 10 ms to 1 h if any hook is set.
 	Timeout time.Duration
-	// How often a failed Active command is retried; 0 to 10000.
+	// How often a failed Active command is retried; 0 to 10000. See AllowsRetry.
 	Retries int `json:",omitempty"`
 	// BeforeActive must succeed on a new owner before the VIPs come up there. It starts after the
 	// Backup or Fault command has finished on the previous owner.
@@ -53,12 +54,22 @@ func (h Hooks) EffectiveRerun() RerunPolicy {
 	if h.Rerun != RerunAuto {
 		return h.Rerun
 	}
-	for _, arg := range h.Active { // the program may follow a wrapper, such as env
-		if strings.HasSuffix("/"+arg, "/"+cloudAddressHook) {
-			return RerunPeer
-		}
+	if h.runsCloudAddress() {
+		return RerunPeer
 	}
 	return RerunQuorum
+}
+
+// AllowsRetry reports whether a failed Active command that has been retried n times runs again.
+// Clients cannot reach a VIP until cloud-address has succeeded, so by default it has no limit.
+func (h Hooks) AllowsRetry(n int) bool {
+	isUnlimited := h.Retries == 0 && h.Rerun != RerunNever && h.runsCloudAddress()
+	return isUnlimited || n < h.Retries
+}
+
+func (h Hooks) runsCloudAddress() bool {
+	// The program may follow a wrapper, such as env.
+	return slices.ContainsFunc(h.Active, func(arg string) bool { return strings.HasSuffix("/"+arg, "/"+cloudAddressHook) })
 }
 
 // Any reports whether at least one hook is set.

@@ -194,7 +194,8 @@ vips:
     #   # The time after which a hook and its child processes are killed. (10ms to 1h; default: 30s)
     #   timeout: 30s
     #   # How often a failed active hook is retried while this node holds the group. The delay
-    #   # starts at 1s and doubles up to 1m. (0 to 10000; default: 0)
+    #   # starts at 1s and doubles up to 1m. With 0, the shipped hook cloud-address is retried until
+    #   # it succeeds, unless rerun is never. (0 to 10000; default: 0)
     #   retries: 0
     #   # When the hooks run again without a change of state: never, after the node regains quorum,
     #   # or also after an unreachable peer returns. auto means quorum, or peer for the shipped hook
@@ -387,7 +388,8 @@ checks:
 #   # The time after which a hook and its child processes are killed. (10ms to 1h; default: 30s)
 #   timeout: 30s
 #   # How often a failed active hook is retried while this node holds the group. The delay starts at
-#   # 1s and doubles up to 1m. (0 to 10000; default: 0)
+#   # 1s and doubles up to 1m. With 0, the shipped hook cloud-address is retried until it succeeds,
+#   # unless rerun is never. (0 to 10000; default: 0)
 #   retries: 0
 #   # When the hooks run again without a change of state: never, after the node regains quorum, or
 #   # also after an unreachable peer returns. auto means quorum, or peer for the shipped hook

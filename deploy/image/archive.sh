@@ -9,6 +9,7 @@
 # for every image that you distribute.
 # The same inputs and SOURCE_DATE_EPOCH give the same bytes.
 set -euo pipefail
+export LC_ALL=C
 [ $# -ge 4 ] || { echo "usage: $0 NAME:TAG ARCH OUTPUT PROGRAM..." >&2; exit 2; }
 name=$1 arch=${2%/*} output=$3
 variant=

@@ -7,6 +7,7 @@
 # All daemons must be stopped. Follow "Recover from a lost majority" in docs/kubernetes/install.md.
 # NAMESPACE is the namespace of the DaemonSet (default: quorate).
 set -eu
+export LC_ALL=C
 case ${1:--} in -*)
 	echo "usage: $0 NODE [--yes NODE,NODE,...]" >&2
 	exit 2

@@ -7,6 +7,7 @@
 # also includes the binaries and their licence notices, the man pages, the deploy scripts, the images
 # and the Helm chart.
 set -euo pipefail
+export LC_ALL=C
 out=$1 built=out/package
 say() { echo "$*" >&2; }
 

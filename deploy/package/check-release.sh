@@ -2,6 +2,7 @@
 # check-release.sh VERSION: fails unless the checkout in the working directory can be released as
 # VERSION. RELEASE_TAG, if set, is the tag under which the release will be published.
 set -eu
+export LC_ALL=C
 version=$1
 tag=v$(echo "$version" | tr '~' -)
 fail() {

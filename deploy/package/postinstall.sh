@@ -1,6 +1,7 @@
 #!/bin/sh
 # Runs after installation and upgrade, for both the deb and the rpm.
 set -e
+export LC_ALL=C
 getent group quorate >/dev/null || groupadd --system quorate
 
 # policy_allows UNIT ACTION fails if policy-rc.d forbids the action. As in deb-systemd-invoke, which

@@ -1,6 +1,7 @@
 #!/bin/sh
 # dpkg passes "remove" or "upgrade"; rpm passes the number of versions that remain installed.
 set -e
+export LC_ALL=C
 case $1 in remove | 0) ;; *) exit 0 ;; esac
 
 # policy_allows UNIT ACTION fails if policy-rc.d forbids the action. As in deb-systemd-invoke, which

@@ -5,6 +5,7 @@
 #
 # PREVIOUS is the package to upgrade from. The default is the package in DIST with a lower version.
 set -euo pipefail
+export LC_ALL=C
 dist=$(realpath "$1")
 cd "$(dirname "$0")/../.."
 image=.cache/vm/${DEBIAN:-bookworm}

@@ -432,7 +432,8 @@ var hookKeys = &section{path: "hooks", keys: []key{
 		maxValue: 10000,
 		def:      "0",
 		doc: "how often a failed active hook is retried while this node holds the group. The delay starts at 1s " +
-			"and doubles up to 1m",
+			"and doubles up to 1m. With 0, the shipped hook cloud-address is retried until it succeeds, unless " +
+			"rerun is never",
 	},
 	{
 		name:    "rerun",

@@ -104,7 +104,7 @@ var retryBackoff = pace.Backoff{First: time.Second, Max: time.Minute}
 // retryable returns the programs of the active hook that have failed and have retries left after s.
 func (m *Machine) retryable(s *step) (due sourceSet) {
 	for source, f := range m.failures {
-		due[source] = f.Hook == core.HookActive && s.retry < m.hooks[source].Retries
+		due[source] = f.Hook == core.HookActive && m.hooks[source].AllowsRetry(s.retry)
 	}
 	return due
 }

@@ -308,6 +308,33 @@ func TestRetriesEnd(t *testing.T) {
 	}
 }
 
+func TestCloudAddressIsRetriedByDefault(t *testing.T) {
+	const limit = 100
+	cloud := []string{"/lib/cloud-address", "aws"}
+	for _, tt := range []struct {
+		hooks fsm.Hooks
+		want  int
+	}{
+		{fsm.Hooks{Active: cloud}, limit},
+		{fsm.Hooks{Active: cloud, Rerun: fsm.RerunPeer}, limit},
+		{fsm.Hooks{Active: cloud, Retries: 3}, 3},
+		{fsm.Hooks{Active: cloud, Rerun: fsm.RerunNever}, 0},
+		{fsm.Hooks{Active: []string{"/bin/notify"}, Rerun: fsm.RerunPeer}, 0},
+	} {
+		d := newDriver(t, tt.hooks, fsm.Hooks{})
+		d.enter(active)
+		d.finish(errExit)
+		retries := 0
+		for ; d.wakeAt != 0 && retries < limit; retries++ {
+			d.awaitWakeup()
+			d.finish(errExit)
+		}
+		if retries != tt.want {
+			t.Errorf("the failing hook of %+v was retried %d times, want %d", tt.hooks, retries, tt.want)
+		}
+	}
+}
+
 func TestRerunPolicy(t *testing.T) {
 	for _, tt := range []struct {
 		argv   []string
