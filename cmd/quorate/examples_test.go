@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bufio"
 	"bytes"
 	"context"
 	"errors"
@@ -88,8 +87,8 @@ var failingExamples = map[string]string{
 
 	// The host is already a node.
 	"quorate init": "already exists",
-	"quorate init --peers 10.0.0.2,10.0.0.3 --vip 10.0.0.200/24":                   "already exists",
-	"quorate init --join 10.0.0.1:7952/H5xPpN5l9MTV4yCFGXzFcWlHRqKTrHpV --witness": "already exists",
+	"quorate init --peers 10.0.0.2,10.0.0.3 --vip 10.0.0.200/24": "already exists",
+	"quorate init --join - --witness":                            "already exists",
 	"quorate init --peers 10.0.0.2 --vip 10.0.0.200/24 " +
 		"--witness 198.51.100.7:7950/copdsqhgjnkjc4rardm2bv2bmiaqeayeaudaocajbifqy6jodxyq": "already exists",
 }
@@ -256,21 +255,12 @@ func (r *exampleRun) runUntilListening(socket string) {
 	}
 }
 
-// runWitness starts a witness, and stops it once it has printed its token.
+// runWitness starts a witness on a terminal, and stops it once it has printed its token.
 func (r *exampleRun) runWitness() {
-	r.cmd.Args[2] = "exec " + r.cmd.Args[2] // so that the command receives the signal, not the shell
-	out, err := r.cmd.StdoutPipe()
-	if err == nil {
-		err = r.cmd.Start()
-	}
-	must.Do(r.t, err)
-	stdout := bufio.NewReader(out)
-	line := ""
-	for err == nil && !strings.Contains(line, ":7950/") {
-		line, err = stdout.ReadString('\n')
-	}
-	if err := errors.Join(err, r.cmd.Process.Signal(syscall.SIGTERM), r.cmd.Wait()); err != nil {
-		r.t.Errorf("the witness did not print its token or did not exit cleanly on SIGTERM: %v", err)
+	seen, _ := r.startOnTerminal()
+	seen.wait(r.t, ":7950/", 1)
+	if err := errors.Join(r.cmd.Process.Signal(syscall.SIGTERM), r.cmd.Wait()); err != nil {
+		r.t.Errorf("the witness exited with %v after SIGTERM, want exit 0", err)
 	}
 }
 

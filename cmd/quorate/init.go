@@ -26,7 +26,6 @@ import (
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/preflight"
 	"github.com/quorate/quorate/internal/termui"
-	"github.com/quorate/quorate/internal/token"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/slicesx"
 	"github.com/quorate/quorate/internal/util/syncx"
@@ -60,11 +59,13 @@ func newInitCommand() *cobra.Command {
 daemon.
 
 On the first node, init prompts for any settings that are not given as flags, and prints a
-command with a join token to run on each other node. Keep the join token secret: it gives access
-to the cluster key for 15 minutes, or until all nodes have joined. --invite prints a new join
-token and revokes the previous one. It also creates the cluster key if the host has neither a key
-nor data, as after "quorate import". A host that joins with an imported file must use the name that
-the import gave it, which the printed command includes.
+join token. On each other node, run "quorate init --join -" and paste the token at the prompt. Keep
+it secret: it gives access to the cluster key for 15 minutes, or until all nodes have joined. A
+token that is given as an argument shows in ps and in the log of sudo.
+
+--invite prints a new join token and revokes the previous one. It also creates the cluster key if
+the host has neither a key nor data, as after "quorate import". A host that joins with an imported
+file must use the name that the import gave it, which the printed command includes.
 
 On a virtual machine, init writes lease: 3s and renew: 250ms, so that a live migration causes no
 failover. With --lease it writes only that key. The nodes that join get the same keys.
@@ -80,7 +81,7 @@ the node is in a cluster with other nodes.`,
 			"  quorate init --peers 10.0.0.2,10.0.0.3 --vip 10.0.0.200/24\n" +
 			"  quorate init --peers 10.0.0.2 --vip 10.0.0.200/24 " +
 			"--witness 198.51.100.7:7950/copdsqhgjnkjc4rardm2bv2bmiaqeayeaudaocajbifqy6jodxyq\n" +
-			"  quorate init --join 10.0.0.1:7952/H5xPpN5l9MTV4yCFGXzFcWlHRqKTrHpV --witness",
+			"  quorate init --join - --witness",
 		Args: func(cmd *cobra.Command, args []string) error {
 			// Allow positional arguments here, because the shell splits a token that contains
 			// spaces into several.
@@ -145,7 +146,7 @@ func (o *initOptions) addFlags(c *cobra.Command) {
 		"over more slowly (default "+config.FormatDuration(config.DefaultLease)+", or "+
 		config.FormatDuration(setup.VMLease)+" on a virtual machine)")
 	f.StringVar(&o.joinToken, "join", "", "join a cluster with the join `TOKEN` that the first node printed; - "+
-		"reads it from standard input")
+		"prompts for it, or reads it from standard input")
 	f.StringVar(&o.witness, "witness", "", "use the shared witness that printed `TOKEN`; with --join and "+
 		"no token, make this host a witness")
 	makeValueOptional(c, "witness", witnessFlagNoValue)
@@ -241,14 +242,7 @@ func (o *initOptions) initFirstNode(cmd *cobra.Command) error {
 
 // joinCluster sets up this host as a node of an existing cluster, using the join token.
 func (o *initOptions) joinCluster(cmd *cobra.Command) error {
-	text := o.joinToken
-	if text == "-" {
-		var err error
-		if text, err = readJoinToken(cmd); err != nil {
-			return err
-		}
-	}
-	tok, err := token.ParseJoin(text)
+	tok, err := joinTokenOf(cmd, o.joinToken)
 	if err != nil {
 		return err
 	}

@@ -1,7 +1,9 @@
 package main
 
 import (
+	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/netip"
@@ -13,6 +15,7 @@ import (
 	"github.com/quorate/quorate/internal/cli/setup"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/termui"
 	"github.com/quorate/quorate/internal/token"
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
@@ -43,7 +46,8 @@ func (o *initOptions) issueJoinToken(cmd *cobra.Command, files setup.Files) erro
 	if err != nil {
 		return err
 	}
-	return writeOutput(cmd.OutOrStdout(), joinInstructions(tok, files, cluster))
+	out := cmd.OutOrStdout()
+	return writeOutput(out, joinInstructions(tok, files, cluster, termui.IsTerminal(out)))
 }
 
 // isBeforeCutOver reports whether the file was imported from keepalived and its cluster does not run yet.
@@ -51,10 +55,17 @@ func isBeforeCutOver(files setup.Files, cluster setup.ClusterInfo) bool {
 	return files.Imported != nil && cluster.Document == nil
 }
 
-// joinInstructions tells the user what to run on each host that has yet to join.
-func joinInstructions(tok token.Join, files setup.Files, cluster setup.ClusterInfo) string {
-	command := "quorate init --join " + tok.String()
-	if strings.Contains(command, "[") { // some shells treat the brackets of an IPv6 address as a glob
+// joinInstructions tells the user what to run on each host that has yet to join. An argument shows in
+// ps and in the log of sudo, so a user at a terminal gets the token separately, to paste at a prompt.
+// Scripts get a complete command.
+func joinInstructions(tok token.Join, files setup.Files, cluster setup.ClusterInfo, onTerminal bool) string {
+	const keepSecret = "Keep the join token secret: it gives access to the cluster key.\n"
+	command, warning, ending := "quorate init --join "+tok.String(), " "+keepSecret, ""
+	switch {
+	case onTerminal:
+		command, warning = "quorate init --join -", "\n"
+		ending = "Paste this join token at the prompt.\n" + keepSecret + "\n  " + tok.String() + "\n\n"
+	case strings.Contains(command, "["): // some shells treat the brackets of an IPv6 address as a glob
 		command = "quorate init --join '" + tok.String() + "'"
 	}
 	type join struct{ host, flags, note string }
@@ -69,14 +80,13 @@ func joinInstructions(tok token.Join, files setup.Files, cluster setup.ClusterIn
 	for i, same := range slicesx.GroupBy(joins, func(j join) string { return j.flags + j.note }) {
 		hosts := strings.Join(slicesx.Map(same, func(j join) string { return j.host }), " and ")
 		if i == 0 {
-			fmt.Fprintf(&b, "\nNow run this on %s before %s. Keep the join token secret: it gives access to the "+
-				"cluster key.\n", hosts, tok.Expires.Format("15:04"))
+			fmt.Fprintf(&b, "\nNow run this on %s before %s.%s", hosts, tok.Expires.Format("15:04"), warning)
 		} else {
 			fmt.Fprintf(&b, "Run this on %s.\n", hosts)
 		}
 		fmt.Fprintf(&b, "%s\n  %s%s\n\n", same[0].note, command, same[0].flags)
 	}
-	return b.String()
+	return b.String() + ending
 }
 
 // identityFlags returns the flags with which a host gets its identity, and a line that explains them if
@@ -94,8 +104,49 @@ func identityFlags(id setup.JoinIdentity) (flags, note string) {
 	return "", ""
 }
 
+// maxJoinInput limits the text around a join token on standard input, in bytes.
+const maxJoinInput = 4096
+
+// joinTokenOf returns the token of the flag --join, whose value - stands for standard input.
+func joinTokenOf(cmd *cobra.Command, value string) (token.Join, error) {
+	if value != "-" {
+		return token.ParseJoin(value)
+	}
+	if termui.IsTerminal(cmd.InOrStdin()) {
+		return promptJoinToken(cmd.InOrStdin(), cmd.ErrOrStderr())
+	}
+	text, err := readJoinToken(cmd)
+	if err != nil {
+		return token.Join{}, err
+	}
+	return token.ParseJoin(text)
+}
+
+// promptJoinToken asks until it gets a valid token. Mail and chat programs wrap lines, so the token
+// may continue on the next one.
+func promptJoinToken(in io.Reader, out io.Writer) (token.Join, error) {
+	lines := bufio.NewScanner(io.LimitReader(in, maxJoinInput))
+	entered := ""
+	for {
+		fmt.Fprint(out, "Join token: ")
+		if !lines.Scan() {
+			fmt.Fprintln(out)
+			return token.Join{}, errors.New("nothing was written: no valid join token was entered")
+		}
+		entered += lines.Text()
+		tok, err := token.ParseJoin(lines.Text())
+		if err == nil {
+			return tok, nil
+		}
+		if tok, err := token.ParseJoin(entered); err == nil {
+			return tok, nil
+		}
+		fmt.Fprintf(out, "  %v\n", err)
+	}
+}
+
 func readJoinToken(cmd *cobra.Command) (string, error) {
-	b, err := io.ReadAll(io.LimitReader(cmd.InOrStdin(), 4096))
+	b, err := io.ReadAll(io.LimitReader(cmd.InOrStdin(), maxJoinInput))
 	if err != nil {
 		return "", fmt.Errorf("read the join token: %w", err)
 	}

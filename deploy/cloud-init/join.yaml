@@ -17,4 +17,4 @@ runcmd:
       curl -fsSLo /run/quorate.deb https://example.com/quorate_VERSION_amd64.deb
       echo 'SHA256 /run/quorate.deb' | sha256sum -c        # from the release's SHA256SUMS
       dpkg -i /run/quorate.deb                             # or rpm -i
-      quorate init --join TOKEN
+      echo 'TOKEN' | quorate init --join -

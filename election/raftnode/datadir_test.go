@@ -174,12 +174,18 @@ func TestDataDirDiskFullAndReadOnly(t *testing.T) {
 }
 
 // If the record of the witness's position is corrupt, the node can no longer detect a rollback of
-// the witness. The error tells the operator what to do.
+// the witness. The error tells the operator what to do, and does not quote the keys in the file.
 func TestCorruptWitnessPositionFile(t *testing.T) {
 	d := must.Get(OpenDataDir(t.TempDir()))(t)
 	defer d.Close()
-	must.Do(t, os.WriteFile(filepath.Join(d.Path(), fileWitnessPosition), []byte("{\n"), 0o600))
-	if _, err := d.WitnessPosition(); err == nil || !strings.Contains(err.Error(), raftlog.DamagedAdvice) {
-		t.Errorf("WitnessPosition() with a corrupt file = %v, want an error that contains %q", err, raftlog.DamagedAdvice)
+	const key = "c2VjcmV0"
+	for _, text := range []string{`{`, `{"instance":"KEY"}`, `{"replaced":["KEY"]}`, `{"term":"KEY"}`, `{"KEY"}`} {
+		content := strings.ReplaceAll(text, "KEY", key) + "\n"
+		must.Do(t, os.WriteFile(filepath.Join(d.Path(), fileWitnessPosition), []byte(content), 0o600))
+		_, err := d.WitnessPosition()
+		if err == nil || !strings.Contains(err.Error(), raftlog.DamagedAdvice) || strings.Contains(err.Error(), key) {
+			t.Errorf("WitnessPosition() with the file %s = %v, want an error with %q and without the key",
+				text, err, raftlog.DamagedAdvice)
+		}
 	}
 }

@@ -66,8 +66,7 @@ func (t Join) encodePayload() string {
 func ParseJoin(text string) (Join, error) {
 	t, err := extract(text, joinPayloadChars, decodeJoin)
 	if err != nil {
-		return t, fmt.Errorf("the join token %w: copy the whole command that `quorate init` printed on the first node",
-			err)
+		return t, fmt.Errorf("the join token %w: copy the whole line that `quorate init` printed on the first node", err)
 	}
 	return t, nil
 }

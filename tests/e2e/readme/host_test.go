@@ -116,6 +116,18 @@ func (h *host) runInteractive(line, keys string) (string, error) {
 		h.dir, line, keys)
 }
 
+// runAsReader runs a command of the manual. Those that print or ask for a join token run on a terminal,
+// and get joinToken at their prompt.
+func (h *host) runAsReader(line, joinToken string) (string, error) {
+	switch {
+	case strings.HasPrefix(line, "quorate init --join -"):
+		return h.runInteractive(line, joinToken+`\n`)
+	case strings.HasPrefix(line, "quorate init --invite"), strings.HasPrefix(line, initByFlags):
+		return h.runInteractive(line, "")
+	}
+	return h.run(line)
+}
+
 func (h *host) enter(args ...string) (string, error) {
 	out, err := h.Command(args...).CombinedOutput()
 	return strings.ReplaceAll(string(out), "\r\n", "\n"), err

@@ -143,7 +143,7 @@ func TestNodeProcedures(t *testing.T) {
 	s.follow(t, "nodes.md", "Replace a node",
 		promise{step: "n1# quorate status", owners: notN3},
 		promise{step: "n1# quorate remove n3", owners: notN3},
-		promise{step: "n3# quorate init --join JOIN_TOKEN", unbans: "n3"})
+		promise{step: "n3# quorate init --join -", unbans: "n3"})
 	s.waitHealthy(t, 3)
 	s.makeOwner(t, "n3") // the replacement can serve
 	s.follow(t, "nodes.md", "Add a node")
@@ -167,8 +167,8 @@ func TestDisasterRecovery(t *testing.T) {
 	s.follow(t, recoveryPage, recoverySection,
 		promise{step: "n1# systemctl stop quorate", bans: "n1"},
 		promise{step: "n1# systemctl start quorate", unbans: "n1", owners: onlyN1},
-		promise{step: "n2# quorate init --join JOIN_TOKEN", unbans: "n2"},
-		promise{step: "n3# quorate init --join JOIN_TOKEN", unbans: "n3"},
+		promise{step: "n2# quorate init --join -", unbans: "n2"},
+		promise{step: "n3# quorate init --join -", unbans: "n3"},
 		promise{step: waitOnN1, owners: allHosts})
 	s.waitHealthy(t, 3)
 
@@ -180,8 +180,8 @@ func TestDisasterRecovery(t *testing.T) {
 	}
 	s.follow(t, "disaster-recovery.md", "Rebuild the cluster from a backup",
 		promise{step: "n1# quorate init --peers 10.0.0.2,10.0.0.3 --vip 10.0.0.200/24", unbans: "n1"},
-		promise{step: "n2# quorate init --join JOIN_TOKEN", unbans: "n2"},
-		promise{step: "n3# quorate init --join JOIN_TOKEN", unbans: "n3"},
+		promise{step: "n2# quorate init --join -", unbans: "n2"},
+		promise{step: "n3# quorate init --join -", unbans: "n3"},
 		promise{step: waitOnN1, owners: allHosts},
 		promise{step: "n1# quorate apply /var/backups/vips.yaml", owners: allHosts})
 	s.waitStatus(t, "both groups are back", hasGroups(2))

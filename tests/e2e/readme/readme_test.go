@@ -150,7 +150,7 @@ func (n *newcomer) do(t *testing.T, c command) {
 	for _, number := range where {
 		h := n.hosts[number-1]
 		if c.line != "quorate init" {
-			h.mustRun(t, strings.Replace(c.line, "TOKEN", n.token, 1))
+			runAndLog(t, h, c.line, func(line string) (string, error) { return h.runAsReader(line, n.token) })
 			continue
 		}
 		out := runAndLog(t, h, c.line, func(line string) (string, error) {
@@ -207,8 +207,8 @@ func (n *newcomer) doInline(t *testing.T, line string) {
 	})
 }
 
-// joinTokenPattern finds the join token in the output of `quorate init`.
-var joinTokenPattern = regexp.MustCompile(`(?m)^  quorate init --join (\S+)`)
+// joinTokenPattern finds the join token in the output of `quorate init`, on a terminal or not.
+var joinTokenPattern = regexp.MustCompile(`(?m)^  (?:quorate init --join )?(\S+:7952/\S+)`)
 
 // compareConfig checks that each host has the README's configuration, with its own name and
 // address, and with the lease of a virtual machine.

@@ -206,7 +206,7 @@ func (s *site) runStep(t *testing.T, h *host, st step, limits retryLimits, want 
 		limit = limits.query
 	}
 	for start, attempt := time.Now(), 1; ; attempt++ {
-		out, err := h.run(s.expand(st.command))
+		out, err := h.runAsReader(s.expand(st.command), s.joinToken)
 		if overlapPattern.MatchString(out) {
 			t.Fatalf("%s# %s: the output reports that two hosts held the VIP at once:\n%s", h.Name, st.command, out)
 		}

@@ -42,7 +42,7 @@ func TestTwoHostsAndAWitness(t *testing.T) {
 	s.followSteps(t, "the recovery with a shared witness", witnessRecoverySteps(t),
 		promise{step: "n1# systemctl stop quorate", bans: "n1"},
 		promise{step: "n1# systemctl start quorate", unbans: "n1", owners: onlyN1},
-		promise{step: "n2# quorate init --join JOIN_TOKEN", unbans: "n2"},
+		promise{step: "n2# quorate init --join -", unbans: "n2"},
 		promise{step: waitOnN1, owners: notN3})
 	s.waitHealthy(t, 3)
 	after, _ := s.hosts["n1"].status()

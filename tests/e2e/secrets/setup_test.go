@@ -71,13 +71,9 @@ func (c *cluster) writeKey(t *testing.T, name string) string {
 	return key
 }
 
-// startWitness starts the witness with the standard output that its unit has, and renews its token.
+// startWitness starts the witness with all its output in a log, as under Docker, and renews its token.
 func (c *cluster) startWitness(t *testing.T) {
-	command := `exec "$0" "$@" --http 127.0.0.1:7951`
-	if strings.Contains(readUnit(t, "quorate-witness.service"), "\nStandardOutput=null\n") {
-		command += " >/dev/null"
-	}
-	c.witness.Program = []string{"sh", "-c", command, c.binary}
+	c.witness.Program = []string{"sh", "-c", `exec "$0" "$@" --http 127.0.0.1:7951`, c.binary}
 	must.Do(t, c.witness.Start())
 	c.witness.Program = []string{c.binary}
 	c.revoked = must.Get(c.witness.Token(t.Context()))(t)
@@ -85,10 +81,6 @@ func (c *cluster) startWitness(t *testing.T) {
 	c.await(t, "the witness's page", func() []byte { return fetch(c.witness.Host, "/") }, "witness")
 	must.Get(lab.RunCLIOn(t.Context(), c.witness.Host, c.binary, "witness", "--dir", c.witness.Dir, "--renew-token"))(t)
 	c.token = must.Get(c.witness.Token(t.Context()))(t)
-}
-
-func readUnit(t *testing.T, name string) string {
-	return string(must.Get(os.ReadFile(filepath.Join("../../../deploy/systemd", name)))(t))
 }
 
 // runUnderUnit runs a command as systemd runs ExecReload and ExecStopPost: its output joins the daemon's
