@@ -23,7 +23,7 @@ import (
 type HostReview struct {
 	Unusable   []config.Problem // a program, user or CA file is missing or cannot be used
 	Unverified []config.Problem // this process may not inspect a program that its user may be able to run
-	Suspect    []config.Problem // the results of Review, scripts without a #! line, and hooks that can deadlock
+	Suspect    []config.Problem // the results of Review, a missing #! line or account, and hooks that can deadlock
 }
 
 // ReviewOnHost combines Missing with Review for this host's scripts and systemd unit. It also follows
@@ -44,7 +44,7 @@ func (h Host) ReviewOnHost(doc fsm.Document) HostReview {
 	unusable, inShell := reviewExecutables(root, doc)
 	daemon := unitfile.Load(root, unitfile.Daemon)
 	out.Unusable = slices.Concat(out.Unusable, reviewAccess(doc, sandboxOf(daemon)), unusable)
-	out.Suspect = slices.Concat(out.Suspect, inShell, reviewOrdering(root, doc, daemon))
+	out.Suspect = slices.Concat(out.Suspect, inShell, reviewAccounts(doc), reviewOrdering(root, doc, daemon))
 	return out
 }
 
@@ -52,15 +52,34 @@ func (h Host) ReviewOnHost(doc fsm.Document) HostReview {
 // process may not inspect. In a sandbox, the daemon cannot enter a private directory of that user.
 func unverifiableKeys(doc fsm.Document) map[string]bool {
 	out := map[string]bool{}
-	for _, a := range doc.Actions() {
-		c, ok := a.Does.(fsm.CommandCheck)
-		if !ok || len(c.Argv) == 0 || isRoot(c.User) && os.Geteuid() == 0 {
+	for _, c := range invocationsOf(doc) {
+		if isRoot(c.User) && os.Geteuid() == 0 {
 			continue
 		}
-		_, err := os.Stat(c.Argv[0])
-		out[a.Path] = errors.Is(err, fs.ErrPermission)
+		_, err := os.Stat(c.argv[0])
+		out[c.key] = errors.Is(err, fs.ErrPermission)
 	}
 	return out
+}
+
+// reviewAccounts warns once about each user and group of a wrapped command that the local files lack.
+// That is not certain to be a fault, because setpriv also finds the accounts of a directory service.
+func reviewAccounts(doc fsm.Document) (p problemList) {
+	const hint = "create it, or use another one; ignore this if it comes from a directory service such as LDAP"
+	seen := map[Account]bool{}
+	for _, c := range invocationsOf(doc) {
+		if !c.isWrapped || seen[c.Account] {
+			continue
+		}
+		seen[c.Account] = true
+		if _, err := lookupUser(c.User); err != nil {
+			p.add(c.key, "no such user on this host, so the command fails", c.User, hint)
+		}
+		if _, err := user.LookupGroup(c.Group); err != nil && c.Group != "" {
+			p.add(c.key, "no such group on this host, so the command fails", c.Group, hint)
+		}
+	}
+	return p
 }
 
 func isRoot(user string) bool { return user == "" || user == "root" || user == "0" }
@@ -69,20 +88,16 @@ func isRoot(user string) bool { return user == "" || user == "root" || user == "
 // permissions or its sandbox.
 func reviewAccess(doc fsm.Document, s sandbox) []config.Problem {
 	var p problemList
-	for _, a := range doc.Actions() {
-		c, ok := a.Does.(fsm.CommandCheck)
-		if !ok || len(c.Argv) == 0 {
-			continue
-		}
-		program, err := filepath.EvalSymlinks(c.Argv[0])
+	for _, c := range invocationsOf(doc) {
+		program, err := filepath.EvalSymlinks(c.argv[0])
 		if err != nil {
 			continue // Missing reports it
 		}
-		r := reviewer{problems: &p, key: a.Path}
-		r.checkVisible(s, "the command", c.Argv[0])
-		r.checkVisible(s, "the symbolic link "+c.Argv[0], program)
+		r := reviewer{problems: &p, key: c.key}
+		r.checkVisible(s, "the command", c.argv[0])
+		r.checkVisible(s, "the symbolic link "+c.argv[0], program)
 		if len(r.advised) == 0 {
-			r.checkPermissions(s, program, cmp.Or(c.User, "0"))
+			r.checkPermissions(s, program, c.Account)
 		}
 	}
 	return p
@@ -103,16 +118,26 @@ func (r *reviewer) checkVisible(s sandbox, subject, program string) {
 }
 
 // checkPermissions warns if file modes keep the user from executing the program.
-func (r *reviewer) checkPermissions(s sandbox, program, userName string) {
-	u, err := lookupUser(userName)
+func (r *reviewer) checkPermissions(s sandbox, program string, account Account) {
+	u, err := lookupUser(cmp.Or(account.User, "0"))
 	if err != nil || u.Uid == "0" && !s.noDACOverride {
 		return
 	}
 	if info, err := os.Stat(program); err != nil || info.Mode().Perm()&0o111 == 0 {
 		return // Missing reports it
 	}
-	groups, _ := u.GroupIds() // on an error, only the primary group is known
-	groups = append(groups, u.Gid)
+	groups := []string{u.Gid}
+	if account.Group != "" {
+		g, err := user.LookupGroup(account.Group)
+		if err != nil {
+			return // reviewAccounts reports it
+		}
+		groups = []string{g.Gid}
+	}
+	if account.AllGroups {
+		more, _ := u.GroupIds() // on an error, only the primary group is known
+		groups = append(groups, more...)
+	}
 	for name := program; name != "/"; name = filepath.Dir(name) {
 		if canExecute(name, u.Uid, groups) {
 			continue

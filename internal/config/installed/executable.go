@@ -68,17 +68,16 @@ func isMissing(root fs.FS, name string) bool {
 // It returns the scripts that the daemon passes to the shell separately.
 func reviewExecutables(root fs.FS, doc fsm.Document) (unusable, inShell problemList) {
 	seen := map[string]bool{}
-	for _, a := range doc.Actions() {
-		c, ok := a.Does.(fsm.CommandCheck)
-		if !ok || len(c.Argv) == 0 || seen[c.Argv[0]] {
+	for _, c := range invocationsOf(doc) {
+		if seen[c.argv[0]] {
 			continue
 		}
-		seen[c.Argv[0]] = true
-		switch d := FindScriptDefect(root, c.Argv[0]); {
+		seen[c.argv[0]] = true
+		switch d := FindScriptDefect(root, c.argv[0]); {
 		case d.RunsInShell:
-			inShell.add(a.Path, d.Text+", so /bin/sh runs it", "", d.Hint)
+			inShell.add(c.key, d.Text+", so /bin/sh runs it", "", d.Hint)
 		case d.Text != "":
-			unusable.add(a.Path, d.Text+", so it cannot be executed", "", d.Hint)
+			unusable.add(c.key, d.Text+", so it cannot be executed", "", d.Hint)
 		}
 	}
 	return unusable, inShell

@@ -39,6 +39,7 @@ type hookProgram struct {
 	key         string   // of a hook that runs the program
 	starts      []string // the groups for which a before_active hook runs the program
 	hasOtherUse bool     // another kind of hook runs the program
+	runsAsSelf  bool     // a hook runs the program as the daemon's user
 }
 
 // HookProgramsOf returns the hook programs of the named node. Those of before_active hooks come first.
@@ -50,6 +51,7 @@ func HookProgramsOf(node string, doc fsm.Document) (all HookPrograms) {
 		if len(argv) == 0 {
 			return
 		}
+		_, argv, isWrapped := unwrap(argv)
 		i, known := index[argv[0]]
 		if !known {
 			i = len(all)
@@ -57,6 +59,7 @@ func HookProgramsOf(node string, doc fsm.Document) (all HookPrograms) {
 			all = append(all, hookProgram{name: argv[0], key: key})
 		}
 		all[i].starts = append(all[i].starts, starts...)
+		all[i].runsAsSelf = all[i].runsAsSelf || !isWrapped
 		all[i].hasOtherUse = all[i].hasOtherUse || !strings.HasSuffix(key, "hooks.before_active")
 	}
 	for _, g := range doc.Groups {
@@ -95,15 +98,27 @@ func (all HookPrograms) Unusable() (found *nodestatus.UnusableHooks) {
 
 // check returns why this process cannot run the program, the most basic reason first.
 func (h hookProgram) check() (p problemList) {
+	err := unix.Faccessat(unix.AT_FDCWD, h.name, unix.X_OK, unix.AT_EACCESS)
+	isForbidden := errors.Is(err, unix.EACCES)
+	if isForbidden && !h.runsAsSelf && lacksOnlyAccess(h.name) {
+		return nil
+	}
 	p.checkProgram(h.key, []string{h.name}, loadHostSandbox)
 	if len(p) > 0 {
 		return p
 	}
-	if err := unix.Faccessat(unix.AT_FDCWD, h.name, unix.X_OK, unix.AT_EACCESS); errors.Is(err, unix.EACCES) {
+	if isForbidden {
 		p.add(h.key, "its permissions, or the mount option noexec, forbid it", h.name, hints[fixPermissions])
 	}
 	if d := FindScriptDefect(os.DirFS("/"), h.name); d.Text != "" && !d.RunsInShell {
 		p.add(h.key, d.Text, h.name, d.Hint)
 	}
 	return p
+}
+
+// lacksOnlyAccess reports whether another user may be able to run a program that this process may not.
+// In its sandbox, the daemon has no access to the private files of the user that a hook runs as.
+func lacksOnlyAccess(program string) bool {
+	info, err := os.Stat(program)
+	return err != nil || info.Mode().Perm()&0o111 != 0
 }

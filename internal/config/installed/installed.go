@@ -24,7 +24,11 @@ func Missing(doc fsm.Document) []config.Problem {
 	for _, a := range doc.Actions() {
 		switch action := a.Does.(type) {
 		case fsm.CommandCheck:
-			p.checkProgram(a.Path, action.Argv, loadSandbox)
+			_, argv, isWrapped := unwrap(action.Argv)
+			if isWrapped {
+				p.checkProgram(a.Path, []string{setpriv}, loadSandbox)
+			}
+			p.checkProgram(a.Path, argv, loadSandbox)
 			p.checkUser(a.Path+".user", action.User)
 		case fsm.HTTPCheck:
 			p.checkCAFile(a.Path+".ca", action.CA)

@@ -88,6 +88,12 @@ func (f programFinder) inCommand(argv []string) []string {
 
 // inArguments returns the files that argv[0] executes because its arguments name them.
 func (f programFinder) inArguments(argv []string) []string {
+	if account, inner, ok := unwrap(argv); ok {
+		if !runsAsRoot(account.User) {
+			return nil
+		}
+		return f.inCommand(inner)
+	}
 	if text, ok := shellText(argv); ok {
 		return f.inShellText(text)
 	}

@@ -30,6 +30,7 @@ func (h Host) Review(doc fsm.Document) []config.Problem {
 		r.stopMovesGroups = h.KeepsKeepalived && !unwatched[checkName(a.Path)]
 		switch action := a.Does.(type) {
 		case fsm.CommandCheck:
+			_, action.Argv, _ = unwrap(action.Argv)
 			r.reviewCommand(action, loadSources(h.Root, action.Argv, seen[r.isCheck]))
 		case fsm.ProcessOrUnit:
 			if isKeepalived(string(action)) && !h.KeepsKeepalived {

@@ -90,6 +90,7 @@ func newSource(file, text string) source {
 
 // inlineScript returns the text that c passes to a shell, if any.
 func inlineScript(c command) string {
+	_, c, _ = unwrap(c)
 	for i, word := range c {
 		if text, ok := config.ShellText(c[i:]); ok {
 			return text
@@ -126,6 +127,7 @@ func shellText(argv []string) (text string, ok bool) {
 // loadSources returns the command line, followed by the scripts in root that it names. It skips the
 // files in seen, and adds the others to it.
 func loadSources(root fs.FS, argv []string, seen map[string]bool) []source {
+	_, argv, _ = unwrap(argv)
 	text, ok := shellText(argv)
 	if !ok {
 		text = config.ShellQuote(argv)
