@@ -46,7 +46,8 @@ func (t *translation) addChecks(g *group, uses []trackerUse) {
 	}
 	variants := slicesx.GroupBy(uses, trackerUse.settings)
 	differs := func(variant []trackerUse) bool { return !t.isSameOnAllNodes(g, variant) }
-	if first := uses[0]; first.argv == nil && slices.ContainsFunc(variants, differs) {
+	isByName := func(u trackerUse) bool { return u.argv == nil }
+	if first := uses[0]; slices.ContainsFunc(uses, isByName) && slices.ContainsFunc(variants, differs) {
 		t.dropsSetting = true
 		t.report(first.stmt, Decision, "the nodes differ in whether or how %s tracks this, but only a script can "+
 			"differ between nodes; the settings of %s are imported for all; keep them, or use a command health check "+
@@ -57,7 +58,7 @@ func (t *translation) addChecks(g *group, uses []trackerUse) {
 	for _, variant := range variants {
 		c := variant[0].healthCheck()
 		if differs(variant) {
-			c = t.checkByNode(g, variant)
+			c = t.checkByNode(variant)
 			t.reportForeignUser(g, variant[0], uses)
 		}
 		t.addCheck(g, variant[0], c)
@@ -74,7 +75,8 @@ func (t *translation) isSameOnAllNodes(g *group, uses []trackerUse) bool {
 }
 
 // checkByNode returns a health check that runs each node's own script in uses, which have equal settings.
-func (t *translation) checkByNode(g *group, uses []trackerUse) fsm.Check {
+// It passes on the other nodes, for which offsetWeights compensates.
+func (t *translation) checkByNode(uses []trackerUse) fsm.Check {
 	first := uses[0]
 	commands := map[*node][]string{}
 	for _, u := range uses {
@@ -84,11 +86,6 @@ func (t *translation) checkByNode(g *group, uses []trackerUse) fsm.Check {
 	c.TCP = ""
 	c.Process = ""
 	c.Command = &fsm.CommandCheck{Argv: t.selectByNode(first.stmt, commands), User: first.user, KeepChildren: true}
-	for _, n := range t.ownersOf(g) {
-		if commands[n] == nil && c.Weight > 0 {
-			t.offsetWeight(g, n, first)
-		}
-	}
 	return c
 }
 
@@ -102,22 +99,6 @@ func (t *translation) reportForeignUser(g *group, u trackerUse, uses []trackerUs
 				"user exists; create the user, or use the same one on all nodes", u.user, n.name)
 		}
 	}
-}
-
-// offsetWeight lowers the priority of node n by the positive weight of another node's script, whose health
-// check always passes on n.
-func (t *translation) offsetWeight(g *group, n *node, other trackerUse) {
-	priority := int(g.Priority[n.name]) - other.weight
-	g.Priority[n.name] = uint8(max(priority, 1))
-	if priority < 1 {
-		t.dropsSetting = true
-		t.report(other.stmt, Decision, "its weight of %d also counts on %s, whose priority in %s is too low to offset "+
-			"that; use negative weights, or raise the priority in all files by the same amount and import again",
-			other.weight, n.name, g.origin.name)
-		return
-	}
-	t.report(other.stmt, Changed, "this health check always passes on %s, so the priority of %[1]s is lowered by "+
-		"its weight of %d", n.name, other.weight)
 }
 
 // addCheck adds the unnamed health check c, which derives from u, to g. Groups share equal health checks.

@@ -17,8 +17,7 @@ import (
 )
 
 // This file reports the conditions under which keepalived ran a script and that the import cannot
-// preserve. docs/maintainers/import.md lists all of them. Files on this host affect only the
-// report, because the output must be the same on every node.
+// preserve. docs/maintainers/import.md lists all of them.
 
 // A program is the first word of a script or notify command.
 type program struct {
@@ -37,10 +36,9 @@ func (t *translation) reportScriptConditions(fsys fs.FS, doc fsm.Document) {
 		}
 		n.reportPrograms(fsys)
 		n.reportRepeatedScripts()
-		n.reportScriptUser(fsys)
 		n.reportEnvironment(fsys)
-		n.report(n.global.scriptSecurity, Changed, "quorate runs a script even if another user can modify it; "+
-			"`quorate check` and `quorate doctor` warn about such scripts")
+		n.report(n.global.scriptSecurity, Changed, "quorate runs an imported script even if another user can modify "+
+			"it; `quorate check` and `quorate doctor` warn about such scripts")
 	}
 }
 
@@ -159,57 +157,6 @@ func (n *node) reportRepeatedScripts() {
 			n.report(tr.stmt, Changed, "tracked with %d different weights, so quorate runs it as that many health "+
 				"checks, which can overlap; use one weight if the script must run only once per interval", weights)
 		}
-	}
-}
-
-// defaultScriptUser matches the entry in /etc/passwd of the user that runs keepalived's scripts by
-// default, if it exists.
-var defaultScriptUser = regexp.MustCompile(`(?m)^keepalived_script:`)
-
-// reportScriptUser reports the commands that ran as a default user and will now run as root.
-func (n *node) reportScriptUser(fsys fs.FS) {
-	const hookRemedy = "use runuser -u in a hook's command"
-	hook := n.firstHookWithoutUser()
-	if s := n.global.scriptUser; s != nil {
-		if hook != nil && s.arg(0) != "root" {
-			n.report(s, Changed, "command health checks run as that user, but hooks run as the daemon's user; "+
-				hookRemedy+" to switch users")
-		}
-		return
-	}
-	passwd, _ := fs.ReadFile(fsys, "etc/passwd") // without the file, there is no such user
-	if !defaultScriptUser.Match(passwd) {
-		return
-	}
-	const text = "keepalived runs scripts as keepalived_script, because that user exists on this host, but quorate " +
-		"runs them as root; keep this, or "
-	n.report(hook, Decision, text+hookRemedy)
-	for _, tr := range n.trackers {
-		if c := tr.check.Command; c != nil && c.User == "" {
-			n.report(tr.stmt, Decision, text+"set command.user")
-		}
-	}
-}
-
-// firstHookWithoutUser returns the node's first notify statement that names no user, or nil.
-func (n *node) firstHookWithoutUser() *statement {
-	var all []notifyCommand
-	for _, in := range n.instances {
-		all = append(all, in.hooks...)
-	}
-	for _, g := range n.syncGroups {
-		all = append(all, g.hooks...)
-	}
-	c, _ := slicesx.Find(all, func(c notifyCommand) bool { return !c.hasUser })
-	return c.stmt
-}
-
-// reportGroup reports the group in the words USER [GROUP], unless it is named after the user and
-// therefore is most likely the user's primary group.
-func (n *node) reportGroup(s *statement, account []string) {
-	if len(account) > 1 && account[1] != account[0] {
-		n.report(s, Changed, "quorate runs a program with the groups of its user; make sure that %s is in the group %s",
-			account[0], account[1])
 	}
 }
 

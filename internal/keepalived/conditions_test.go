@@ -99,17 +99,12 @@ func TestReportedConditions(t *testing.T) {
 		{"background process", host{check, shell("app >/dev/null &")}, host{check, shell("a 2>&1 &&\nb")}},
 		{"safe to repeat", host{check, shell("systemctl restart app")}, host{check, shell("systemctl is-active app")}},
 		{"SIGKILL", host{check, shell("trap cleanup INT TERM")}, host{hook("notify /opt/s"), shell("trap a TERM")}},
-		{"set command.user", host{check, defaultUser}, host{withScript("script /opt/s", "user app"), defaultUser}},
-		{"runuser", host{hook("notify /opt/s"), defaultUser}, host{hook("notify /opt/s root"), defaultUser}},
+		{"node that lacks it", host{check, defaultUser}, host{withScript("script /opt/s", "user root"), defaultUser}},
+		{"the user master", host{hook("notify /opt/s master"), defaultUser}, host{conf: hook("notify /opt/s master")}},
 		{
-			"runuser",
-			host{conf: globals("script_user app") + hook("notify /opt/s")},
-			host{conf: globals("script_user app") + check},
-		},
-		{
-			"app is in the group db",
-			host{conf: globals("script_user app db") + check},
-			host{conf: globals("script_user app db") + withScript("script /opt/s", "user app app")},
+			"p /run/f 0660 app root",
+			host{conf: globals("vrrp_notify_fifo /run/f\nscript_user app") + noScripts},
+			host{conf: globals("vrrp_notify_fifo /run/f root\nscript_user app") + noScripts},
 		},
 		{
 			"another user can modify",

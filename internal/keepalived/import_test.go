@@ -170,10 +170,9 @@ func TestPeers(t *testing.T) {
 	}
 }
 
-// TestEveryKeyword imports a file with and without each keyword of the grammar. If neither the
-// output nor the report differs, the keyword is being dropped silently, which is right only if the
-// grammar says that quorate does not need it.
-func TestEveryKeyword(t *testing.T) {
+// forEachKeyword calls test for each keyword of the grammar, with a file in which WORD marks its place.
+func forEachKeyword(t *testing.T, test func(text, word string, k grammar.Keyword)) {
+	t.Helper()
 	const (
 		file = "vrrp_instance V {\nWORD\n"
 		end  = "interface eth0\nvirtual_router_id 51\nvirtual_ipaddress { 10.0.0.200/24 } }\n"
@@ -189,36 +188,59 @@ func TestEveryKeyword(t *testing.T) {
 		"track_file":     "track_file c {\nfile /x\nweight 0\nWORD\n}\nvrrp_instance V {\ntrack_file { c }\n" + end,
 		"authentication": "vrrp_instance V {\nauthentication {\nWORD\n}\n" + end,
 	}
+	n := 0
+	testKeyword := func(text, word string, k grammar.Keyword) {
+		test(text, word, k)
+		n++
+	}
+	for word, k := range grammar.Root {
+		testKeyword("WORD\n"+oneInstance, word, k)
+		for inner, ik := range k.Sub {
+			testKeyword(within[cmp.Or(definitionKeywords[word], word)], inner, ik)
+		}
+	}
+	for word, k := range grammar.Auth {
+		testKeyword(within["authentication"], word, k)
+	}
+	if n < 200 {
+		t.Errorf("tested %d keywords of the grammar, want at least 200", n)
+	}
+}
+
+// TestEveryKeyword imports a file with and without each keyword of the grammar. If neither the
+// output nor the report differs, the keyword is being dropped silently, which is right only if the
+// grammar says that quorate does not need it.
+func TestEveryKeyword(t *testing.T) {
 	values := map[string]string{
-		"state":            "MASTER",
-		"vrrp_version":     "3",
-		"version":          "3",
-		"auth_type":        "AH",
-		"notify_fifo":      "/run/x",
-		"vrrp_notify_fifo": "/run/x",
-		"vrrp_strict":      "",
-		"strict_mode":      "",
-		"vrrp_min_garp":    "",
-		"nopreempt":        "",
-		"use_vmac":         "",
-		"file":             "/y",
-		"track_interface":  "eth9",
+		"state":                    "MASTER",
+		"vrrp_version":             "3",
+		"version":                  "3",
+		"auth_type":                "AH",
+		"notify_fifo":              "/run/x",
+		"vrrp_notify_fifo":         "/run/x",
+		"vrrp_strict":              "",
+		"strict_mode":              "",
+		"vrrp_min_garp":            "",
+		"nopreempt":                "",
+		"use_vmac":                 "",
+		"file":                     "/y",
+		"set_supplementary_groups": "",
+		"track_interface":          "eth9",
 	}
 	// These keywords matter only together with other settings: a password or peers, version 3, a
 	// script, a missing interface or node name, or an earlier nopreempt (see silent.txtar).
 	contextOnly := strings.Fields(`auth_pass unicast_src_ip mcast_src_ip native_ipv6 v3_checksum_as_v2 router_id
-		default_interface script_user enable_script_security preempt`)
+		default_interface script_user enable_script_security set_supplementary_groups preempt`)
 	// The importer decides from the rest of the file how to report these, so the grammar has no text for them.
 	reportedLater := strings.Fields("vrrp_startup_delay vrrp_delay_after_boot unicast_fault_no_peer")
-	n := 0
-	testKeyword := func(text, word string, k grammar.Keyword) {
+	forEachKeyword(t, func(text, word string, k grammar.Keyword) {
 		value, ok := values[word]
 		switch {
 		case k.Shape == grammar.Section:
 			return
 		case k.Shape != grammar.Value:
-			value = " x { " + cmp.Or(value, "10.0.0.7") + " }"
-		case !ok:
+			value = " { " + cmp.Or(value, "10.0.0.7") + " }"
+		case !ok && grammar.MaxArguments(word, k) > 0:
 			value = "7"
 		}
 		for _, mode := range []config.Election{config.ElectRaft, config.ElectVRRP} {
@@ -250,20 +272,7 @@ func TestEveryKeyword(t *testing.T) {
 					mode, word, value, hasEffect, !isUnneeded)
 			}
 		}
-		n++
-	}
-	for word, k := range grammar.Root {
-		testKeyword("WORD\n"+oneInstance, word, k)
-		for inner, ik := range k.Sub {
-			testKeyword(within[cmp.Or(definitionKeywords[word], word)], inner, ik)
-		}
-	}
-	for word, k := range grammar.Auth {
-		testKeyword(within["authentication"], word, k)
-	}
-	if n < 200 {
-		t.Errorf("tested %d keywords of the grammar, want at least 200", n)
-	}
+	})
 }
 
 // FuzzImport checks that the import of arbitrary text terminates, that every error is one line with

@@ -33,6 +33,7 @@ type instance struct {
 	vips, excluded []vip
 	advertised     []netip.Addr // the entries of virtual_ipaddress that keepalived accepts
 	routes         []sourced[fsm.Route]
+	linkRoutes     []linkRoute
 	rules          []sourced[fsm.Rule]
 	announce       fsm.AnnounceConfig
 	tracks         []trackRef
@@ -161,7 +162,9 @@ func (in *instance) readStatement(s *statement) {
 	case "virtual_ipaddress_excluded":
 		in.excluded = append(in.excluded, in.readVIPs(s)...)
 	case "virtual_routes":
-		in.routes = append(in.routes, readEntries(in.node, s, parseRoute)...)
+		routes := readEntries(in.node, s, parseRoute)
+		in.reportRouteAttributes(routes)
+		in.routes = append(in.routes, routes...)
 	case "virtual_rules":
 		in.rules = append(in.rules, readEntries(in.node, s, parseRule)...)
 	case "unicast_peer":
@@ -257,11 +260,6 @@ func (in *instance) applyDefaults() {
 		in.Priority = 255
 		in.report(in.stmt, Trap, "state MASTER without priority: keepalived uses 255, the priority of an address owner")
 	}
-	if in.Priority == 255 && !in.isStandalone() {
-		in.report(cmp.Or(in.byKeyword["priority"], in.stmt), Decision, "priority 255 is reserved for a router that "+
-			"owns the address, which no cluster node does, so it is imported as 254; keep this, or leave the "+
-			"address to that router")
-	}
 	interval := in.readSeconds(in.byKeyword["advert_int"], 0.01, 255, 1)
 	if in.Version == 2 {
 		in.Interval = max(interval.Round(time.Second), time.Second)
@@ -301,19 +299,11 @@ func (in *instance) resolvePreempt() {
 	}
 	delay := in.byKeyword["preempt_delay"]
 	in.preempt.Yes = noPreempt == nil || in.Priority == 255
-	switch {
-	case in.Priority == 255:
+	if in.Priority == 255 {
 		in.report(noPreempt, Trap, "keepalived ignores it with priority 255")
-	case in.isMaster():
-		in.report(noPreempt, Decision, "keepalived ignores nopreempt with state MASTER, so this node takes the VIP "+
-			"back as soon as it returns; imported as preempt: false, as the file intends; set preempt: true to "+
-			"keep keepalived's actual behaviour")
 	}
 	if d := in.readSeconds(delay, 0, 1000, 0); in.preempt.Yes {
 		in.preempt.Delay = d
-	}
-	if in.isMaster() {
-		in.report(delay, Trap, "keepalived ignores it with state MASTER, but quorate applies it")
 	}
 }
 

@@ -1,6 +1,7 @@
 package keepalived
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"regexp"
@@ -19,7 +20,6 @@ func (n *node) filterStatements(known grammar.Keywords, scope string, all []*sta
 	var out []*statement
 	for _, s := range all {
 		k, ok := known[s.keyword()]
-		second := known.SecondKeyword(s.words)
 		switch {
 		case !ok:
 			n.reportUnknown(known, scope, s)
@@ -35,17 +35,16 @@ func (n *node) filterStatements(known grammar.Keywords, scope string, all []*sta
 				"nesting after it; the import skips only this line")
 		case k.Translated:
 			out = append(out, s)
-			if second != "" && k.Shape == grammar.Value {
-				n.addFinding(s.pos, Trap, second, "keepalived reads only one keyword per line and ignores this one; "+
-					"move it to its own line")
-			}
+			n.reportSurplus(known, s)
 		case slices.Contains(strings.Fields(k.HarmlessValues), s.arg(0)),
 			k.Class == Lost && k.Shape == grammar.Value && isOff(s.arg(0)),
 			k.Class == "" && k.StandaloneLoss == "":
-			// quorate does not need the keyword, so there is nothing to report.
+			// quorate does not need the keyword, so only other words on its line matter.
+			n.reportSurplus(known, s)
 		case k.Class == "" && n.isStandalone():
 			n.report(s, Lost, k.StandaloneLoss)
 		case k.Class == "":
+			n.reportSurplus(known, s)
 			if k.ClusterChange != "" {
 				n.report(s, Changed, k.ClusterChange)
 			}
@@ -57,6 +56,37 @@ func (n *node) filterStatements(known grammar.Keywords, scope string, all []*sta
 		}
 	}
 	return out
+}
+
+// reportSurplus reports the parts of s for which its keyword has no use: words beyond its arguments, and
+// blocks within a list.
+func (n *node) reportSurplus(known grammar.Keywords, s *statement) {
+	k := known[s.keyword()]
+	surplus := s.words[1+min(grammar.MaxArguments(s.keyword(), k), len(s.words)-1):]
+	if len(surplus) > 0 && known[surplus[0]].Shape != 0 && k.Shape == grammar.Value {
+		n.addFinding(s.pos, Trap, surplus[0], "keepalived reads only one keyword per line and ignores this one; "+
+			"move it to its own line")
+	} else {
+		n.reportUnread(s, surplus)
+	}
+	if k.Shape != grammar.Entries {
+		return
+	}
+	for _, entry := range s.block {
+		for _, inner := range entry.block {
+			n.report(inner, Lost, "an entry of %s takes no block; put its options after it, without braces",
+				s.keyword())
+		}
+	}
+}
+
+// reportUnread reports the words at the end of s that nothing reads, if there are any. It quotes only
+// the first, because a later one may be a password.
+func (n *node) reportUnread(s *statement, words []string) {
+	if len(words) > 0 {
+		n.addFinding(s.pos, Trap, cmp.Or(words[0], `""`), "not an argument of %s, so this word and the rest of the line "+
+			"are not imported; remove them, or start a comment with #", s.keyword())
+	}
 }
 
 // isOff reports whether arg is one of keepalived's spellings of false.

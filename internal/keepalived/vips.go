@@ -132,6 +132,12 @@ func (in *instance) readVIPOptions(v *vip) (reason string) {
 		case name == "noprefixroute":
 			v.spec.NoPrefixRoute = true
 		case arg == "":
+		case name == "brd" || name == "broadcast":
+			if isBroadcastArg {
+				in.reportBroadcast(*v, name, arg)
+			}
+		case name == "preferred_lft" && v.Addr().Is4():
+			in.addFinding(v.stmt.pos, Trap, name+" "+arg, "applies only to IPv6 addresses, so it is not imported")
 		case name == "preferred_lft":
 			v.preferredLifetime = arg
 		case name == "dev":
@@ -143,8 +149,10 @@ func (in *instance) readVIPOptions(v *vip) (reason string) {
 			if arg != in.iface {
 				v.spec.Interface = arg
 			}
-		case v.Addr().Is6():
-			// Ignore label and scope: an IPv6 address has no label, and its scope is implicit.
+		case name == "label" && v.Addr().Is6():
+			in.addFinding(v.stmt.pos, Trap, name+" "+arg, "an IPv6 address has no label, so it is not imported")
+		case v.Addr().Is6() && ok:
+			// The scope of an IPv6 address follows from the address.
 		case name == "label":
 			v.spec.Label = arg
 		case name == "scope" && ok:
@@ -154,6 +162,18 @@ func (in *instance) readVIPOptions(v *vip) (reason string) {
 		}
 	}
 	return ""
+}
+
+// reportBroadcast reports the option brd. The kernel treats the last address of a subnet as a broadcast
+// address in any case, so only another one is lost.
+func (n *node) reportBroadcast(v vip, option, arg string) {
+	if arg == "+" || arg == lastAddress(v.Prefix).String() {
+		n.addFinding(v.stmt.pos, Changed, option+" "+arg, "quorate sets no broadcast address; the subnet's broadcasts "+
+			"still arrive, but programs that list the addresses do not see one for the VIP")
+		return
+	}
+	n.addFinding(v.stmt.pos, Lost, option+" "+arg, "quorate sets no broadcast address; only the last address of the "+
+		"subnet is one")
 }
 
 // checkVIPInterface returns why an interface cannot carry imported VIPs, or "" if it can.
@@ -168,7 +188,7 @@ func checkVIPInterface(name string) (reason string) {
 // addVIP adds a VIP and its options to a group.
 func (t *translation) addVIP(g *group, v vip) {
 	g.Addresses = append(g.Addresses, v.Prefix)
-	t.groupByVIP[v.zonedAddr()] = g.Name
+	t.instanceByVIP[v.zonedAddr()] = g.origin.name
 	s := v.spec
 	if s.Interface == g.Interface {
 		s.Interface = ""

@@ -115,12 +115,21 @@ func (in *instance) replaceRouteLink(r *sourced[fsm.Route]) {
 	if !hasGatewaySubnet && len(l.vips) > 0 {
 		source = l.vips[0]
 	}
+	advice := ""
 	// The source is only offered, because it would also apply to the daemon's traffic to the other voters.
 	if l.owner == in && !route.Source.IsValid() && source.Addr().Is4() && route.To.Addr().Is4() {
-		result += "; the host may now send from its own address, so add source: " + source.Addr().String() +
+		advice = "; the host may now send from its own address, so add source: " + source.Addr().String() +
 			" if it must use the VIP"
 	}
-	in.report(r.stmt, Changed, msgLinkGone+"; %s", name, result)
+	in.linkRoutes = append(in.linkRoutes, linkRoute{*r, name, result, advice})
+}
+
+// A linkRoute is a route as replaceRouteLink has left it, for reportRouteLinks.
+type linkRoute struct {
+	sourced[fsm.Route]
+	link   string // the interface that the file names
+	result string // describes the replacement
+	advice string
 }
 
 // hasOwnAddressFor reports whether the instance's interface is known to reach a next hop in subnet without

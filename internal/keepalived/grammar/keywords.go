@@ -114,14 +114,3 @@ func IsBlockless(word string) bool {
 func LacksValue(words []string) bool {
 	return len(words) == 1 && slices.Contains(valueRequired, words[0])
 }
-
-// SecondKeyword returns a keyword that follows the first keyword and its argument on the same line.
-// It returns "" if there is none, and for commands, which may contain any words.
-func (k Keywords) SecondKeyword(words []string) string {
-	for i := 2; i < len(words) && !strings.HasPrefix(words[0], "notify") && words[0] != "script"; i++ {
-		if k[words[i]].Shape != 0 {
-			return words[i]
-		}
-	}
-	return ""
-}

@@ -70,7 +70,7 @@ var rootAndGlobalRows = []row{
 var Global = build(rootAndGlobalRows, []row{
 	{`vrrp_version vrrp_garp_master_repeat vrrp_garp_master_refresh vrrp_min_garp vrrp_strict
 		notify_fifo vrrp_notify_fifo router_id default_interface v3_checksum_as_v2
-		script_user enable_script_security`, translatedValue},
+		script_user enable_script_security set_supplementary_groups`, translatedValue},
 	{"vrrp_mcast_group4 vrrp_mcast_group6", multicast},
 	{"vrrp_down_timer_adverts", downTimer},
 	{"disable_local_igmp", reportedValue(Changed, "set the sysctl on the host if you need it")},
@@ -95,7 +95,7 @@ var Global = build(rootAndGlobalRows, []row{
 	{"reload_time_file", reportedValue(Changed, "quorate applies no change at a set time; run quorate apply from a "+
 		"systemd timer")},
 	{"umask", reportedValue(Changed, "set UMask= in quorate's systemd unit instead")},
-	{`set_supplementary_groups vrrp_priority vrrp_no_swap vrrp_rt_priority
+	{`vrrp_priority vrrp_no_swap vrrp_rt_priority
 		vrrp_cpu_affinity vrrp_rlimit_rttime vrrp_rlimit_rtime`,
 		reportedValue(Changed, serviceText)},
 	{`lvs_sync_daemon lvs_flush lvs_flush_on_stop lvs_flush_onstop lvs_timeouts
@@ -185,11 +185,9 @@ var scriptKeywords = build([]row{
 })
 
 var processKeywords = build([]row{
-	{"process weight quorum", translatedValue},
+	{"process param_match full_command weight quorum", translatedValue},
 	{"delay fork_delay terminate_delay", reportedValue(Lost, "not supported; use rise and fall")},
 	{"quorum_max", reportedValue(Lost, QuorumText)},
-	{"param_match full_command", reportedValue(Lost, "a process health check matches only the program name; use a "+
-		"command check with pgrep -f")},
 })
 
 var trackFileKeywords = build([]row{
@@ -205,8 +203,9 @@ var VIPOptions = build([]row{
 	{"use_vmac", reportedValue(Lost, "vmac applies to a whole group; set vmac: true on the group")},
 	{"peer", Keyword{Class: Lost, Text: "point-to-point addresses are not supported", TakesArg: true}},
 	{"autojoin", reportedValue(Lost, "this flag is not supported")},
-	{"brd broadcast", Keyword{TakesArg: true}},
-	{"home nodad -nodad mngtmpaddr", unneeded},
+	{"brd broadcast", Keyword{Translated: true, TakesArg: true}},
+	{"nodad", unneeded},
+	{"home -nodad mngtmpaddr", reportedValue(Changed, "quorate adds the address without this option")},
 	{"no_track", reportedValue(Changed, "quorate tracks the interface of every VIP, and a node without carrier on it "+
 		"cannot hold the group; to keep the other VIPs up, move this one to a group of its own")},
 })
