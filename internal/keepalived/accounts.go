@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/quorate/quorate/internal/config/installed"
+	"github.com/quorate/quorate/internal/util/setpriv"
 )
 
 // This file works out under which account keepalived runs each script. That user can often modify the
@@ -16,11 +16,11 @@ const defaultScriptUser = "keepalived_script"
 
 // accountFor returns the account for the words USER [GROUP] of a script, or the default one if there are
 // no such words. The user is empty if keepalived uses its own, which is root.
-func (n *node) accountFor(words wordList) installed.Account {
+func (n *node) accountFor(words wordList) setpriv.Account {
 	if s := n.global.scriptUser; s != nil && (len(words) == 0 || words[0] == "") {
 		words = s.words[1:]
 	}
-	a := installed.Account{AllGroups: n.global.allGroups}
+	a := setpriv.Account{AllGroups: n.global.allGroups}
 	a.User = words.next()
 	a.Group = words.next()
 	if a.User == "" && n.host.hasUser(defaultScriptUser) {
@@ -30,12 +30,12 @@ func (n *node) accountFor(words wordList) installed.Account {
 }
 
 // isRoot reports whether a is the account of the daemon, which needs no change of user or group.
-func isRoot(a installed.Account) bool {
+func isRoot(a setpriv.Account) bool {
 	return cmp.Or(a.User, "root") == "root" && cmp.Or(a.Group, "root") == "root"
 }
 
 // runAs returns a command that runs argv under the account.
-func runAs(a installed.Account, argv []string) []string {
+func runAs(a setpriv.Account, argv []string) []string {
 	if isRoot(a) {
 		return argv
 	}
@@ -43,7 +43,7 @@ func runAs(a installed.Account, argv []string) []string {
 }
 
 // reportAccount reports what the account of the imported script s depends on.
-func (n *node) reportAccount(s *statement, a installed.Account) {
+func (n *node) reportAccount(s *statement, a setpriv.Account) {
 	switch {
 	case isRoot(a):
 	case n.host.lacksUser(a.User):
@@ -85,6 +85,6 @@ func (n *node) reportSeparateAccounts(defs *statement) {
 	}
 }
 
-func runuserCommand(a installed.Account) string {
+func runuserCommand(a setpriv.Account) string {
 	return strings.TrimSuffix(fmt.Sprintf("runuser -u %s -g %s", a.User, a.Group), " -g ")
 }

@@ -13,7 +13,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
-	"github.com/quorate/quorate/internal/config/installed"
+	"github.com/quorate/quorate/internal/util/setpriv"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -23,7 +23,7 @@ const (
 )
 
 func TestAccountOfScripts(t *testing.T) {
-	type account = installed.Account
+	type account = setpriv.Account
 	for _, tt := range []struct {
 		global, own, passwd string
 		want                account

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/quorate/quorate/internal/config/installed"
+	"github.com/quorate/quorate/internal/util/setpriv"
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
@@ -133,7 +133,7 @@ func isUnsafe(info fs.FileInfo) bool {
 
 // isRefused reports whether the script s is known not to run under keepalived, and then reports it as
 // omitted. This host says nothing certain about the script of another, so that is only pointed out.
-func (n *node) isRefused(s *statement, program string, a installed.Account) bool {
+func (n *node) isRefused(s *statement, program string, a setpriv.Account) bool {
 	if n.global.scriptSecurity == nil {
 		return false
 	}

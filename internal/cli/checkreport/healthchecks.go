@@ -10,6 +10,7 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/util/humanize"
+	"github.com/quorate/quorate/internal/util/setpriv"
 )
 
 // A healthCheckPlan is the JSON representation of a parsed fsm.Check.
@@ -62,7 +63,7 @@ func newHealthCheckPlan(c fsm.Check) healthCheckPlan {
 				out.Target = u.Redacted()
 			}
 		case fsm.CommandCheck:
-			out.Target = action.Argv[0]
+			out.Target = setpriv.Program(action.Argv)
 		case fsm.FileCheck:
 			out.Target = action.Path
 		case fsm.ProbeTarget:

@@ -17,6 +17,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/unitfile"
+	"github.com/quorate/quorate/internal/util/setpriv"
 )
 
 // A HostReview holds the problems of the health checks and hooks on this host, by certainty.
@@ -66,7 +67,7 @@ func unverifiableKeys(doc fsm.Document) map[string]bool {
 // That is not certain to be a fault, because setpriv also finds the accounts of a directory service.
 func reviewAccounts(doc fsm.Document) (p problemList) {
 	const hint = "create it, or use another one; ignore this if it comes from a directory service such as LDAP"
-	seen := map[Account]bool{}
+	seen := map[setpriv.Account]bool{}
 	for _, c := range invocationsOf(doc) {
 		if !c.isWrapped || seen[c.Account] {
 			continue
@@ -118,7 +119,7 @@ func (r *reviewer) checkVisible(s sandbox, subject, program string) {
 }
 
 // checkPermissions warns if file modes keep the user from executing the program.
-func (r *reviewer) checkPermissions(s sandbox, program string, account Account) {
+func (r *reviewer) checkPermissions(s sandbox, program string, account setpriv.Account) {
 	u, err := lookupUser(cmp.Or(account.User, "0"))
 	if err != nil || u.Uid == "0" && !s.noDACOverride {
 		return

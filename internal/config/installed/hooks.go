@@ -13,6 +13,7 @@ import (
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/redact"
+	"github.com/quorate/quorate/internal/util/setpriv"
 )
 
 // UsedBy returns doc with only the groups that the node may hold, and their health checks and hooks.
@@ -51,7 +52,7 @@ func HookProgramsOf(node string, doc fsm.Document) (all HookPrograms) {
 		if len(argv) == 0 {
 			return
 		}
-		_, argv, isWrapped := unwrap(argv)
+		_, argv, isWrapped := setpriv.Unwrap(argv)
 		i, known := index[argv[0]]
 		if !known {
 			i = len(all)

@@ -13,6 +13,7 @@ import (
 	"github.com/quorate/quorate/internal/unitfile"
 	"github.com/quorate/quorate/internal/util/redact"
 	"github.com/quorate/quorate/internal/util/regularfile"
+	"github.com/quorate/quorate/internal/util/setpriv"
 )
 
 // Missing returns a problem for each program, user or CA file that the health checks and hooks of
@@ -24,9 +25,9 @@ func Missing(doc fsm.Document) []config.Problem {
 	for _, a := range doc.Actions() {
 		switch action := a.Does.(type) {
 		case fsm.CommandCheck:
-			_, argv, isWrapped := unwrap(action.Argv)
+			_, argv, isWrapped := setpriv.Unwrap(action.Argv)
 			if isWrapped {
-				p.checkProgram(a.Path, []string{setpriv}, loadSandbox)
+				p.checkProgram(a.Path, []string{setpriv.Path}, loadSandbox)
 			}
 			p.checkProgram(a.Path, argv, loadSandbox)
 			p.checkUser(a.Path+".user", action.User)

@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/quorate/quorate/internal/util/setpriv"
 )
 
 // This file finds the files that a command executes. Unlike loadSources, it ignores a path that is
@@ -88,7 +90,7 @@ func (f programFinder) inCommand(argv []string) []string {
 
 // inArguments returns the files that argv[0] executes because its arguments name them.
 func (f programFinder) inArguments(argv []string) []string {
-	if account, inner, ok := unwrap(argv); ok {
+	if account, inner, ok := setpriv.Unwrap(argv); ok {
 		if !runsAsRoot(account.User) {
 			return nil
 		}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/util/setpriv"
 )
 
 // A Host is the machine on which health checks and hooks are reviewed.
@@ -30,7 +31,7 @@ func (h Host) Review(doc fsm.Document) []config.Problem {
 		r.stopMovesGroups = h.KeepsKeepalived && !unwatched[checkName(a.Path)]
 		switch action := a.Does.(type) {
 		case fsm.CommandCheck:
-			_, action.Argv, _ = unwrap(action.Argv)
+			_, action.Argv, _ = setpriv.Unwrap(action.Argv)
 			r.reviewCommand(action, loadSources(h.Root, action.Argv, seen[r.isCheck]))
 		case fsm.ProcessOrUnit:
 			if isKeepalived(string(action)) && !h.KeepsKeepalived {

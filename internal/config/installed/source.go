@@ -12,6 +12,7 @@ import (
 	"mvdan.cc/sh/v3/syntax"
 
 	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/util/setpriv"
 )
 
 // This file finds and parses the command and the scripts that a health check or hook runs.
@@ -90,7 +91,7 @@ func newSource(file, text string) source {
 
 // inlineScript returns the text that c passes to a shell, if any.
 func inlineScript(c command) string {
-	_, c, _ = unwrap(c)
+	_, c, _ = setpriv.Unwrap(c)
 	for i, word := range c {
 		if text, ok := config.ShellText(c[i:]); ok {
 			return text
@@ -127,7 +128,7 @@ func shellText(argv []string) (text string, ok bool) {
 // loadSources returns the command line, followed by the scripts in root that it names. It skips the
 // files in seen, and adds the others to it.
 func loadSources(root fs.FS, argv []string, seen map[string]bool) []source {
-	_, argv, _ = unwrap(argv)
+	_, argv, _ = setpriv.Unwrap(argv)
 	text, ok := shellText(argv)
 	if !ok {
 		text = config.ShellQuote(argv)
