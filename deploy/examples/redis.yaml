@@ -33,4 +33,5 @@ vips:
       before_active: [/usr/local/bin/redis-role, promote, 10.0.0.1, 10.0.0.2, 10.0.0.3]
       backup: [/usr/local/bin/redis-role, demote]
       fault: [/usr/local/bin/redis-role, demote]
+      stop: [/usr/local/bin/redis-role, await-successor]
       timeout: 1m                   # must be long enough for a full synchronization
