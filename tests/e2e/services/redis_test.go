@@ -19,12 +19,14 @@ import (
 )
 
 const (
-	redisPassword = "change-me"
+	redisPassword = "password-of-the-test"
 	redisCLI      = "REDISCLI_AUTH=" + redisPassword + " redis-cli -e "
 	redisServer   = "setpriv --reuid redis --regid redis --init-groups " +
 		"redis-server /etc/redis/redis.conf --daemonize no --logfile ''"
 	// redisPromote runs the before_active hook of redis.yaml by hand.
 	redisPromote = "QUORATE_ADDRESSES=10.0.0.200/24 QUORATE_EPOCH=%d redis-role promote 10.0.0.1 10.0.0.2 10.0.0.3"
+	// redisDemote runs its backup and fault hooks.
+	redisDemote = "QUORATE_ADDRESSES=10.0.0.200/24 redis-role demote"
 )
 
 // A redisSite is a site that is set up as in docs/redis.md.
@@ -39,24 +41,50 @@ type redisSite struct {
 // newRedisSite starts Redis on three hosts, but not quorate.
 func newRedisSite(t *testing.T) *redisSite {
 	t.Helper()
-	s := &redisSite{site: newSite(t, "redis.yaml", "redis-server")}
-	s.useLongLease(t)
-	script := must.Get(os.ReadFile(examples + "redis-role"))(t)
+	s := installRedis(t)
 	for _, h := range s.hosts {
-		h.installExample(t, "redis.conf")
-		h.writeFile(t, "/usr/local/bin/redis-role", string(script))
-		h.writeFile(t, "/etc/quorate/redis.password", redisPassword+"\n")
-		h.run(t, "chmod 755 /usr/local/bin/redis-role && ln -s /usr/local/bin/redis-role /usr/bin/ && "+
-			"rm -f /var/lib/redis/dump.rdb && echo 'include /etc/redis/quorate.conf' >>/etc/redis/redis.conf")
 		h.startRedis(t)
 	}
 	return s
 }
 
-func (h *host) startRedis(t *testing.T) {
+// installRedis installs the recipe with a password on three hosts, and starts nothing.
+func installRedis(t *testing.T) *redisSite {
 	t.Helper()
-	h.start(t, "redis", redisServer)
+	s := &redisSite{site: newSite(t, "redis.yaml", "redis-server")}
+	s.useLongLease(t)
+	script := must.Get(os.ReadFile(examples + "redis-role"))(t)
+	for _, h := range s.hosts {
+		h.installExample(t, "redis.conf")
+		h.run(t, `sed -i -E 's/^(requirepass|masterauth) .*/\1 `+redisPassword+`/' /etc/redis/quorate.conf`)
+		h.writeFile(t, "/usr/local/bin/redis-role", string(script))
+		h.writeFile(t, "/etc/quorate/redis.password", redisPassword+"\n")
+		h.run(t, "chmod 755 /usr/local/bin/redis-role && ln -s /usr/local/bin/redis-role /usr/bin/ && "+
+			"rm -f /var/lib/redis/dump.rdb && echo 'include /etc/redis/quorate.conf' >>/etc/redis/redis.conf")
+	}
+	return s
+}
+
+// startRedis starts Redis with options that override its configuration file.
+func (h *host) startRedis(t *testing.T, options ...string) {
+	t.Helper()
+	h.start(t, "redis", redisServer+" "+strings.Join(options, " "))
 	h.runUntilOK(t, redisCLI+"PING")
+}
+
+// stopService stops a service as systemd does, and waits until it has exited.
+func (h *host) stopService(t *testing.T, name string) {
+	t.Helper()
+	h.run(t, fmt.Sprintf("pid=$(cat /run/%s.main); kill $pid; "+
+		"timeout 60 tail --pid=$pid --sleep-interval=0.005 -f /dev/null", name))
+}
+
+// wantFailure runs a command line that must fail with a message that contains want.
+func (h *host) wantFailure(t *testing.T, when, line, want string) {
+	t.Helper()
+	if out, err := h.Run(line); err == nil || !strings.Contains(out, want) {
+		t.Fatalf("%s, `%s` on %s = %q, %v; want an error that contains %q", when, line, h.Name, out, err, want)
+	}
 }
 
 // restartRedisEmpty crashes Redis and starts it without its data.
@@ -290,13 +318,6 @@ func TestRedisPromotesNewestData(t *testing.T) {
 	n1 := s.hosts[0]
 	n2 := s.hosts[1]
 	n3 := s.hosts[2]
-	wantRefusal := func(when string, h *host, want string) {
-		t.Helper()
-		if out, err := h.Run(fmt.Sprintf(redisPromote, 99)); err == nil || !strings.Contains(out, want) {
-			t.Fatalf("%s, redis-role promote on %s = %q, %v; want an error that contains %q",
-				when, h.Name, out, err, want)
-		}
-	}
 
 	n1.run(t, fmt.Sprintf(redisPromote, 1))
 	n1.run(t, redisCLI+"SADD written first")
@@ -316,10 +337,11 @@ func TestRedisPromotesNewestData(t *testing.T) {
 	n1.signal(t, "redis", "KILL")
 	n1.runUntilOK(t, "! "+redisCLI+"PING")
 	n2.runUntilOK(t, "! "+redisCLI+"PING")
-	n1.run(t, "QUORATE_ADDRESSES=10.0.0.200/24 redis-role demote") // a server that is down is not a primary
-	wantRefusal("with two servers down", n3, "only 1 of 3 Redis servers reply")
+	n1.run(t, redisDemote) // a server that is down is not a primary
+	n3.wantFailure(t, "with two servers down", fmt.Sprintf(redisPromote, 99), "only 1 of 3 Redis servers reply")
 	n2.startRedis(t)
-	wantRefusal("with the last primary down and the others restarted", n2, "may have old data")
+	n2.wantFailure(t, "with the last primary down and the others restarted", fmt.Sprintf(redisPromote, 99),
+		"may have old data")
 }
 
 // TestRedisEpochGoesBack restarts the primary from an old snapshot, after a promotion whose epoch
@@ -365,7 +387,7 @@ func TestRedisRestartsInPlace(t *testing.T) {
 	n1 := s.hosts[0]
 	restart := func(when string) {
 		t.Helper()
-		n1.run(t, "QUORATE_ADDRESSES=10.0.0.200/24 redis-role demote")
+		n1.run(t, redisDemote)
 		n1.run(t, fmt.Sprintf(redisPromote, 7))
 		n1.run(t, "redis-role is-primary && redis-role is-synced")
 		n1.checkHasWrites(t, when, []string{"first"})
