@@ -156,7 +156,7 @@ func TestExamplesMatchTheirNames(t *testing.T) {
 		t.Errorf("spread-five.yaml has %d peers and the groups %+v; want 5 peers, and placement: spread in all groups",
 			len(c.Peers), c.Document.Groups)
 	}
-	for name, checks := range map[string]int{"haproxy.yaml": 1, "resolver.yaml": 1, "postgresql.yaml": 3} {
+	for name, checks := range map[string]int{"haproxy.yaml": 1, "resolver.yaml": 1, "postgresql.yaml": 4} {
 		if g := parse(t, name).Document.Groups[0]; len(g.Checks) != checks ||
 			(name == "postgresql.yaml") != (g.WhenAllFail == fsm.AllFailRelease) {
 			t.Errorf("%s: checks %v, WhenAllFail %v; want %d checks, and release only in postgresql.yaml",

@@ -141,8 +141,8 @@ func serveOK(address string) func(*testing.T, *host) {
 	return func(t *testing.T, h *host) { h.serve(t, address, func(http.ResponseWriter, *http.Request) {}) }
 }
 
-// imitatePatroni imitates Patroni's REST API and PostgreSQL's data directory, with n1 as the primary.
-// The witness n3 has neither, and lacks the user postgres.
+// imitatePatroni imitates Patroni's REST API, etcd and PostgreSQL's data directory, with n1 as the
+// primary. The witness n3 has none of them, and lacks the user postgres.
 func imitatePatroni(t *testing.T, h *host) {
 	if h.Name == "n3" {
 		h.run(t, "sed -i /^postgres:/d /etc/passwd")
@@ -159,6 +159,7 @@ func imitatePatroni(t *testing.T, h *host) {
 	} else {
 		h.run(t, "touch "+dataDir+"/standby.signal")
 	}
+	h.serve(t, "127.0.0.1:2379", etcdWith(v3Key("n1"), v3TTL(30), http.NotFound))
 	h.serve(t, "127.0.0.1:8008", func(w http.ResponseWriter, r *http.Request) {
 		if !slices.Contains(passing, r.URL.Path) {
 			w.WriteHeader(http.StatusServiceUnavailable)

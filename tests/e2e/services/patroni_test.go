@@ -21,7 +21,7 @@ import (
 const roleCheckDetection = 5 * time.Second
 
 func TestPostgreSQLWithSilentPatroni(t *testing.T) {
-	s := newDatabaseSite(t)
+	s := newDatabaseSite(t, etcdV2)
 	s.useLongLease(t)
 	d := startDatabase(t, s, (*host).startQuorate)
 	d.testSilentPatroni(t)
@@ -32,7 +32,7 @@ func TestPostgreSQLWithSilentPatroni(t *testing.T) {
 }
 
 func TestPostgreSQLInSandbox(t *testing.T) {
-	s := newDatabaseSite(t)
+	s := newDatabaseSite(t, etcdV2)
 	s.useLongLease(t)
 	d := startDatabase(t, s, (*host).startSandboxedQuorate)
 	d.testSilentPatroni(t)
@@ -177,6 +177,29 @@ func (d *database) testWrongDataDirOnReplica(t *testing.T) {
 			strings.Contains(status, "data_dir")
 	})
 	replica.installRoleScript(t)
+}
+
+// testWrongScope keeps the script from finding the leader key on both hosts. The status must say so,
+// and the VIP must still follow a switchover.
+func (d *database) testWrongScope(t *testing.T) {
+	d.awaitReplication(t)
+	d.wantHealthy(t)
+	d.writes.step(t, "the script has a wrong scope", func() {
+		for _, h := range d.hosts[:2] {
+			h.run(t, "sed -i 's|^leader_key=.*|leader_key=/service/wrong/leader|' "+roleScript)
+		}
+		primary := d.awaitOwner(t)
+		var status string
+		defer func() { t.Logf("the primary's status with a wrong scope:\n%s", status) }()
+		until(t, "the primary's status warns about the leader key", func() bool {
+			status, _ = primary.Run("quorate status") // exits with an error if there is a warning
+			return strings.HasPrefix(status, "WARNING") && strings.Contains(status, "/service/wrong/leader")
+		})
+	}).checkNoFailures(t)
+	d.failover(t, "a switchover with a wrong scope", func(owner, other *host) { switchOver(t, owner, other) })
+	for _, h := range d.hosts[:2] {
+		h.installRoleScript(t)
+	}
 }
 
 // testStallBeforePromotion stalls Patroni after it has taken the leader key, and before it promotes

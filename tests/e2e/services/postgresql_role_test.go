@@ -1,11 +1,14 @@
 package services
 
 import (
+	"encoding/base64"
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -17,6 +20,17 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
+func primaryCheck(t *testing.T) fsm.Check {
+	t.Helper()
+	example := must.Get(os.ReadFile(examples + "postgresql.yaml"))(t)
+	c := must.Get(config.Parse("postgresql.yaml", example))(t)
+	primary, ok := slicesx.Find(c.Document.Checks, func(c fsm.Check) bool { return c.Name == "primary" })
+	if !ok {
+		t.Fatal("postgresql.yaml has no health check named primary")
+	}
+	return primary
+}
+
 // The health check primary can pass for the last time with min_ttl left on the leader key. It must
 // then fail, and the VIP must be released, before another host can take the key.
 func TestPostgreSQLRoleFailsBeforeKeyExpires(t *testing.T) {
@@ -27,75 +41,190 @@ func TestPostgreSQLRoleFailsBeforeKeyExpires(t *testing.T) {
 		t.Fatal("postgresql-role does not set min_ttl")
 	}
 	minTTL := must.Get(time.ParseDuration(string(match[1]) + "s"))(t)
-	example := must.Get(os.ReadFile(examples + "postgresql.yaml"))(t)
-	c := must.Get(config.Parse("postgresql.yaml", example))(t)
-	primary, ok := slicesx.Find(c.Document.Checks, func(c fsm.Check) bool { return c.Name == "primary" })
-	if !ok {
-		t.Fatal("postgresql.yaml has no health check named primary")
-	}
-	if got := primary.DetectionTime(); got+margin > minTTL {
+	if got := primaryCheck(t).DetectionTime(); got+margin > minTTL {
 		t.Errorf("the detection time of primary = %v, want at least %v less than min_ttl (%v)", got, margin, minTTL)
 	}
 }
 
-func TestPostgreSQLRoleIsLeader(t *testing.T) {
+func replyStatus(code int) http.HandlerFunc {
+	return func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(code) }
+}
+
+func replyText(code int, body string) http.HandlerFunc {
+	return func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(code)
+		_, _ = fmt.Fprint(w, body)
+	}
+}
+
+func neverReply(_ http.ResponseWriter, r *http.Request) {
+	_, _ = io.Copy(io.Discard, r.Body) // the server notices a closed connection only after the body
+	<-r.Context().Done()
+}
+
+func abortReply(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }
+
+func v2Key(fields string) http.HandlerFunc {
+	return replyText(200, `{"action":"get","node":{"key":"/service/main/leader",`+fields+`,"modifiedIndex":9}}`)
+}
+
+func v3Key(leader string) http.HandlerFunc {
+	return replyText(200, `{"header":{"revision":"9"}, "kvs":[{"version":"1", "value":"`+
+		base64.StdEncoding.EncodeToString([]byte(leader))+`", "lease":"7587"}], "count":"1"}`)
+}
+
+func v3TTL(seconds int) http.HandlerFunc {
+	return replyText(200, fmt.Sprintf(`{"header":{"revision":"9"},"ID":"7587","TTL":"%d","grantedTTL":"30"}`, seconds))
+}
+
+var v3NoKey = replyText(200, `{"header":{"revision":"9"}}`)
+
+// etcdWith imitates etcd, with handlers for the key and its lease in version 3 of the API, and for
+// the key in version 2.
+func etcdWith(key, lease, v2 http.HandlerFunc) http.HandlerFunc {
+	mux := http.NewServeMux()
+	mux.Handle("POST /v3/kv/range", key)
+	mux.Handle("POST /v3/lease/timetolive", lease)
+	mux.Handle("GET /v2/keys/service/main/leader", v2)
+	return mux.ServeHTTP
+}
+
+// roleCommand returns a command that runs postgresql-role on n1, against imitations of Patroni and etcd.
+func roleCommand(t *testing.T, verb string, patroni, etcd http.HandlerFunc) *exec.Cmd {
+	t.Helper()
 	if _, err := exec.LookPath("curl"); err != nil {
 		t.Skip("curl is not installed")
 	}
-	status := func(code int) http.HandlerFunc {
-		return func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(code) }
+	patroniServer := httptest.NewServer(patroni)
+	t.Cleanup(patroniServer.Close)
+	etcdServer := httptest.NewServer(etcd)
+	t.Cleanup(etcdServer.Close)
+	toMocks := strings.NewReplacer("http://127.0.0.1:8008", patroniServer.URL,
+		"127.0.0.1:2379", etcdServer.Listener.Addr().String(), "/etc/patroni", t.TempDir())
+	script := toMocks.Replace(string(must.Get(os.ReadFile(examples + "postgresql-role"))(t)))
+	cmd := exec.Command("sh", "-c", script, "postgresql-role", verb)
+	cmd.Env = append(os.Environ(), "QUORATE_NODE=n1")
+	return cmd
+}
+
+func wantRoleResult(t *testing.T, verb string, patroni, etcd http.HandlerFunc, wantError string) {
+	t.Helper()
+	out, err := roleCommand(t, verb, patroni, etcd).CombinedOutput()
+	if (err == nil) != (wantError == "") || !strings.Contains(string(out), wantError) {
+		t.Errorf("postgresql-role %s = %q, %v; want the error %q", verb, out, err, wantError)
 	}
-	key := func(fields string) http.HandlerFunc {
-		return func(w http.ResponseWriter, _ *http.Request) {
-			_, _ = fmt.Fprintf(w, `{"action":"get","node":{"key":"/service/main/leader",%s,"modifiedIndex":9}}`, fields)
+}
+
+func TestPostgreSQLRoleIsLeader(t *testing.T) {
+	for api, key := range map[string]func(leader string, ttl int) http.HandlerFunc{
+		"v2": func(leader string, ttl int) http.HandlerFunc {
+			return etcdWith(v3NoKey, http.NotFound, v2Key(fmt.Sprintf(`"value":%q,"ttl":%d`, leader, ttl)))
+		},
+		"v3": func(leader string, ttl int) http.HandlerFunc {
+			return etcdWith(v3Key(leader), v3TTL(ttl), http.NotFound)
+		},
+	} {
+		ours := key("n1", 9)
+		expiring := key("n1", 8)
+		for _, tc := range []struct {
+			name          string
+			patroni, etcd http.HandlerFunc
+			wantError     string // empty if the health check passes
+		}{
+			{"primary", replyStatus(200), ours, ""},
+			{"main loop hangs", replyText(200, `{"role": "master"}`), expiring, "about to expire"},
+			{"failsafe mode", replyText(200, `{"failsafe_mode_is_active": true}`), expiring, ""},
+			{"pause mode", replyText(200, `{"pause": true}`), expiring, ""},
+			{"paused replica", replyText(503, `{"pause": true}`), expiring, "about to expire"},
+			{"failover in pause mode", replyText(200, `{"pause": true}`), key("n2", 30), "names 'n2'"},
+			{"Patroni hangs", neverReply, ours, ""},
+			{"Patroni dies", abortReply, ours, ""},
+			{"old key", abortReply, expiring, "about to expire"},
+			{"overdue key", abortReply, key("n1", -20), "about to expire"},
+			{"another leader", abortReply, key("n10", 30), "names 'n10'"},
+		} {
+			t.Run(api+"/"+tc.name, func(t *testing.T) { wantRoleResult(t, "is-leader", tc.patroni, tc.etcd, tc.wantError) })
 		}
 	}
-	hangs := func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }
-	dies := func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }
-	says := func(body string) http.HandlerFunc {
-		return func(w http.ResponseWriter, _ *http.Request) { _, _ = fmt.Fprint(w, body) }
-	}
-	ours := key(`"value":"n1","ttl":9`)
-	expiring := key(`"value":"n1","ttl":8`)
+}
+
+func TestPostgreSQLRoleChoosesKey(t *testing.T) {
+	oursInV2 := v2Key(`"value":"n1","ttl":30`)
+	withoutLease := replyText(200, `{"kvs":[{"value":"bjI="}],"count":"1"}`)
 	for _, tc := range []struct {
-		name          string
-		patroni, etcd http.HandlerFunc
-		wantError     string // empty if the health check passes
+		name           string
+		key, lease, v2 http.HandlerFunc
+		wantError      string
 	}{
-		{"primary", status(200), ours, ""},
-		{"primary without etcd", status(200), hangs, ""},
-		{"primary with a wrong URL", status(200), status(404), ""},
-		{"main loop hangs", says(`{"role": "master"}`), expiring, "about to expire"},
-		{"failsafe mode", says(`{"failsafe_mode_is_active": true}`), expiring, ""},
-		{"pause mode", says(`{"pause": true}`), expiring, ""},
-		{"paused replica", func(w http.ResponseWriter, _ *http.Request) {
-			http.Error(w, `{"pause": true}`, http.StatusServiceUnavailable)
-		}, expiring, "about to expire"},
-		{"failover in pause mode", says(`{"pause": true}`), key(`"value":"n2","ttl":30`), "names 'n2'"},
-		{"replica without etcd", status(503), hangs, "status 503"},
-		{"Patroni hangs", hangs, ours, ""},
-		{"Patroni dies", dies, ours, ""},
-		{"old key", dies, expiring, "about to expire"},
-		{"overdue key", dies, key(`"value":"n1","ttl":-20`), "about to expire"},
-		{"key without a TTL", dies, key(`"value":"n1"`), "missing or unreachable"},
-		{"another leader", dies, key(`"value":"n10","ttl":30`), "names 'n10'"},
-		{"no key", dies, status(404), "missing or unreachable"},
-		{"etcd hangs", dies, hangs, "missing or unreachable"},
-		{"empty reply", dies, status(200), "missing or unreachable"},
+		{"leftover in v2", v3Key("n2"), v3TTL(30), oursInV2, "names 'n2'"},
+		{"leftover in v3", withoutLease, http.NotFound, oursInV2, ""},
+		{"v2 without the gateway for v3", http.NotFound, http.NotFound, oursInV2, ""},
+		{"v2 with a password for v3", replyStatus(400), http.NotFound, oursInV2, ""},
+		{"another leader, and then etcd hangs", v3Key("n2"), neverReply, neverReply, "names 'n2'"},
+		{"last second of the lease", v3Key("n1"), replyText(200, `{"ID":"7587","grantedTTL":"30"}`), http.NotFound,
+			"about to expire"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			patroni := httptest.NewServer(tc.patroni)
-			defer patroni.Close()
-			etcd := httptest.NewServer(tc.etcd)
-			defer etcd.Close()
-			toMocks := strings.NewReplacer("http://127.0.0.1:8008", patroni.URL, "http://127.0.0.1:2379", etcd.URL)
-			script := toMocks.Replace(string(must.Get(os.ReadFile(examples + "postgresql-role"))(t)))
-			cmd := exec.Command("sh", "-c", script, "postgresql-role", "is-leader")
-			cmd.Env = append(os.Environ(), "QUORATE_NODE=n1")
-			out, err := cmd.CombinedOutput()
-			if (err == nil) != (tc.wantError == "") || !strings.Contains(string(out), tc.wantError) {
-				t.Errorf("postgresql-role is-leader = %q, %v; want the error %q", out, err, tc.wantError)
-			}
+			etcd := etcdWith(tc.key, tc.lease, tc.v2)
+			wantRoleResult(t, "is-leader", abortReply, etcd, tc.wantError)
+			wantRoleResult(t, "finds-key", abortReply, etcd, "")
 		})
+	}
+}
+
+// Without the leader key, is-leader follows Patroni, and finds-key says what is wrong.
+func TestPostgreSQLRoleWithoutKey(t *testing.T) {
+	const refusal = "CommonName of client sending a request against gateway will be ignored and not used as expected"
+	for _, tc := range []struct {
+		name       string
+		etcd       http.HandlerFunc
+		wantReason string
+	}{
+		{"wrong scope", etcdWith(v3NoKey, http.NotFound, http.NotFound), "v3: no key; v2: status 404"},
+		{"no gateway", http.NotFound, "v3: status 404"},
+		{"certificate with a common name", replyText(400, refusal+"\n"), refusal},
+		{"key without a TTL", etcdWith(v3NoKey, http.NotFound, v2Key(`"value":"n1"`)), "v2: no key"},
+		{"empty reply", replyStatus(200), "v3: no key; v2: no key"},
+		{"etcd hangs", neverReply, "timed out"},
+		{"etcd hangs in the second request", etcdWith(v3Key("n1"), neverReply, neverReply), "timed out"},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			wantRoleResult(t, "is-leader", replyStatus(200), tc.etcd, "")
+			wantRoleResult(t, "is-leader", replyStatus(503), tc.etcd, "status 503")
+			wantRoleResult(t, "is-leader", abortReply, tc.etcd, "missing or unreachable")
+			wantRoleResult(t, "finds-key", replyStatus(200), tc.etcd, tc.wantReason)
+		})
+	}
+}
+
+// All requests share one deadline, so the script reports its own error before it is killed.
+func TestPostgreSQLRoleFitsTimeout(t *testing.T) {
+	slowKey := func(w http.ResponseWriter, r *http.Request) {
+		time.Sleep(300 * time.Millisecond)
+		v3Key("n1")(w, r)
+	}
+	timeout := primaryCheck(t).Timeout
+	fastest := time.Hour
+	for range 10 { // a busy machine delays single runs
+		cmd := roleCommand(t, "is-leader", neverReply, etcdWith(slowKey, neverReply, neverReply))
+		start := time.Now()
+		if out, err := cmd.CombinedOutput(); err == nil {
+			t.Fatalf("postgresql-role is-leader passed with %q while etcd and Patroni hang, want it to fail", out)
+		}
+		if fastest = min(fastest, time.Since(start)); fastest < timeout {
+			return
+		}
+	}
+	t.Errorf("postgresql-role is-leader took at least %v while etcd and Patroni hang, want less than %v", fastest, timeout)
+}
+
+// curl before 7.87 rejects --max-time 0.5 in a locale with a decimal comma.
+func TestPostgreSQLRoleSetsLocale(t *testing.T) {
+	bin := t.TempDir()
+	must.Do(t, os.WriteFile(filepath.Join(bin, "curl"), []byte("#!/bin/sh\necho \"LC_ALL=$LC_ALL.\"; exit 2\n"), 0o755))
+	cmd := roleCommand(t, "finds-key", abortReply, abortReply)
+	cmd.Env = append(cmd.Env, "PATH="+bin+":"+os.Getenv("PATH"), "LC_ALL=de_DE.UTF-8")
+	if out, _ := cmd.CombinedOutput(); !strings.Contains(string(out), "LC_ALL=C.") {
+		t.Errorf("postgresql-role finds-key = %q, want it to run curl with LC_ALL=C", out)
 	}
 }

@@ -27,7 +27,7 @@ func sql(address string, statements ...string) (string, error) {
 		args = append(args, "-c", s)
 	}
 	out, err := exec.Command("timeout",
-		append(args, "host="+address+" user=postgres password=change-me dbname=postgres connect_timeout=2")...).Output()
+		append(args, "host="+address+" user=app password="+appPassword+" dbname=postgres connect_timeout=2")...).Output()
 	first, _, _ := strings.Cut(string(out), "\n")
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		problem, _, _ := strings.Cut(strings.TrimSpace(string(exit.Stderr)), "\n")
@@ -37,8 +37,7 @@ func sql(address string, statements ...string) (string, error) {
 }
 
 const (
-	startEtcd = `setpriv --reuid etcd --regid etcd --init-groups env $(grep -v '^#' /etc/default/etcd) ETCD_NAME=$(hostname) ` +
-		`ETCD_DATA_DIR=/var/lib/etcd/default etcd`
+	startEtcd    = `setpriv --reuid etcd --regid etcd --init-groups env $(grep -v '^#' /etc/default/etcd) etcd`
 	asPostgres   = `setpriv --reuid postgres --regid postgres --init-groups `
 	startPatroni = asPostgres + `env HOME=/var/lib/postgresql patroni /etc/patroni/config.yml`
 )
@@ -54,17 +53,27 @@ const (
 	patronictl     = "patronictl -c /etc/patroni/config.yml "
 	dataDir        = "/var/lib/postgresql/patroni"
 	roleScript     = "/usr/local/bin/postgresql-role"
+	appPassword    = "password-of-the-test"
 	killPostgreSQL = "kill -9 $(head -n 1 " + dataDir + "/postmaster.pid)"
 )
 
-// newDatabaseSite installs the example, and starts nothing.
-func newDatabaseSite(t *testing.T) *site {
+// createSchema creates what the test's clients use. They are not superusers, and so need a function
+// that tells them the server's name.
+const createSchema = `CREATE USER app PASSWORD '` + appPassword + `';
+CREATE TABLE written (at timestamptz DEFAULT now());
+GRANT INSERT ON written TO app;
+CREATE FUNCTION server_name() RETURNS text SECURITY DEFINER RETURN trim(E'\n' FROM pg_read_file('/etc/hostname'));`
+
+// newDatabaseSite installs the example for a version of the etcd API, and starts nothing.
+func newDatabaseSite(t *testing.T, api etcdAPI) *site {
 	t.Helper()
 	tier.Long(t)
 	if !*withPostgreSQL {
 		t.Skip("this test takes minutes; make services-test runs it")
 	}
-	s := newSite(t, "postgresql.yaml", "patroni", "etcd", "nft", "curl", "/usr/lib/postgresql/15/bin/postgres")
+	s := newSite(t, "postgresql.yaml", "patroni", "etcd", "nft", "curl", "openssl",
+		"/usr/lib/postgresql/15/bin/postgres")
+	s.followManual(t, api)
 	for _, h := range s.hosts[:2] {
 		h.installRoleScript(t)
 	}
@@ -82,13 +91,11 @@ func (h *host) installRoleScript(t *testing.T) {
 func startDatabase(t *testing.T, s *site, startQuorate func(*host, *testing.T)) *database {
 	t.Helper()
 	for _, h := range s.hosts {
-		h.installExample(t, "postgresql-etcd.env")
 		h.start(t, "etcd", startEtcd)
 		startQuorate(h, t)
 	}
 	for _, h := range s.hosts[:2] {
 		h.writeFile(t, "/etc/hostname", h.Name+"\n")
-		h.installExample(t, "postgresql-patroni.yml")
 		h.run(t, "mkdir -p /run/postgresql && chown postgres: /run/postgresql /var/lib/postgresql")
 	}
 	n1 := s.hosts[0]
@@ -103,13 +110,12 @@ func startDatabase(t *testing.T, s *site, startQuorate func(*host, *testing.T)) 
 	}
 	d := &database{site: s, roles: map[*host]*client{}}
 	until(t, "the primary accepts SQL statements", func() bool {
-		_, err := n1.Run(asPostgres + `psql -c "CREATE TABLE written (at timestamptz DEFAULT now())"`)
+		_, err := n1.Run(asPostgres + `psql -c "` + createSchema + `"`)
 		return err == nil
 	})
 	n2.start(t, "patroni", startPatroni)
 	d.writes = startClient(t, s.client, 100*time.Millisecond, func() (string, error) {
-		return sql(vip.String(), "SELECT trim(E'\n' FROM pg_read_file('/etc/hostname'))",
-			"INSERT INTO written DEFAULT VALUES")
+		return sql(vip.String(), "SELECT server_name()", "INSERT INTO written DEFAULT VALUES")
 	})
 	for _, h := range s.hosts[:2] {
 		d.roles[h] = startClient(t, s.client, 300*time.Millisecond, func() (string, error) {
@@ -185,7 +191,8 @@ func switchOver(t *testing.T, owner, other *host) {
 }
 
 func TestPostgreSQL(t *testing.T) {
-	d := startDatabase(t, newDatabaseSite(t), (*host).startQuorate)
+	d := startDatabase(t, newDatabaseSite(t, etcdV2), (*host).startQuorate)
+	d.testAccess(t)
 	d.failover(t, "a switchover", func(owner, other *host) { switchOver(t, owner, other) })
 
 	d.awaitReplication(t)
@@ -224,6 +231,27 @@ func TestPostgreSQL(t *testing.T) {
 		t.Errorf("the VIP moved back to %s after its Patroni was resumed, want it to stay on %s", now.Name, next.Name)
 	}
 
+	d.testEtcdOutage(t)
+	d.failover(t, "the host is isolated", func(owner, _ *host) { must.Do(t, owner.Isolate()) })
+}
+
+// TestPostgreSQLWithEtcd3 repeats the steps that depend on the leader key, with a current etcd. It
+// does not freeze Patroni beyond the key's expiry, which Debian 12's Patroni mishandles with etcd3.
+func TestPostgreSQLWithEtcd3(t *testing.T) {
+	s := newDatabaseSite(t, etcdV3)
+	s.useLongLease(t)
+	d := startDatabase(t, s, (*host).startSandboxedQuorate)
+	d.testAccess(t)
+	d.testSilentPatroni(t)
+	d.testWrongScope(t)
+	d.testEtcdOutage(t)
+	d.testHungMainLoop(t)
+	d.failover(t, "the host is isolated", func(owner, _ *host) { must.Do(t, owner.Isolate()) })
+}
+
+// testEtcdOutage outlasts the leader key. The primary stays up only if the other Patroni accepts its
+// password for the REST API.
+func (d *database) testEtcdOutage(t *testing.T) {
 	d.writes.step(t, "etcd is killed on all hosts", func() {
 		for _, h := range d.hosts {
 			h.signal(t, "etcd", "KILL")
@@ -234,8 +262,6 @@ func TestPostgreSQL(t *testing.T) {
 		h.start(t, "etcd", startEtcd)
 	}
 	time.Sleep(15 * time.Second)
-
-	d.failover(t, "the host is isolated", func(owner, _ *host) { must.Do(t, owner.Isolate()) })
 }
 
 // firstReply returns the time of the first reply from server to a request that was sent at or after

@@ -111,10 +111,10 @@ func (s *site) apply(t *testing.T, config string) {
 
 // localize adapts an example written for n1 to this host, as the example's comments describe.
 func (h *host) localize(text string) string {
-	for _, key := range []string{"node: ", "name: "} {
+	for _, key := range []string{"node: ", "name: ", "ETCD_NAME="} {
 		text = strings.NewReplacer(key+"n1\n", key+h.Name+"\n", key+"n1 ", key+h.Name+" ").Replace(text)
 	}
-	for _, key := range []string{"address: ", "IPv4_interface ", "URLS=http://"} {
+	for _, key := range []string{"address: ", "IPv4_interface ", "URLS=https://"} {
 		text = strings.ReplaceAll(text, key+"10.0.0.1", key+h.IPv4.String())
 	}
 	if h.Name == "n3" {
