@@ -181,10 +181,10 @@ func TestPostgreSQLRoleWithoutKey(t *testing.T) {
 		wantReason string
 	}{
 		{"wrong scope", etcdWith(v3NoKey, http.NotFound, http.NotFound), "v3: no key; v2: status 404"},
-		{"no gateway", http.NotFound, "v3: status 404"},
+		{"no gateway", http.NotFound, "(status 404)"},
 		{"certificate with a common name", replyText(400, refusal+"\n"), refusal},
-		{"key without a TTL", etcdWith(v3NoKey, http.NotFound, v2Key(`"value":"n1"`)), "v2: no key"},
-		{"empty reply", replyStatus(200), "v3: no key; v2: no key"},
+		{"key without a TTL", etcdWith(v3NoKey, http.NotFound, v2Key(`"value":"n1"`)), "(no key)"},
+		{"empty reply", replyStatus(200), "(no key)"},
 		{"etcd hangs", neverReply, "timed out"},
 		{"etcd hangs in the second request", etcdWith(v3Key("n1"), neverReply, neverReply), "timed out"},
 	} {

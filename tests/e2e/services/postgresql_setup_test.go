@@ -112,7 +112,7 @@ func (d *database) testAccess(t *testing.T) {
 			t.Errorf("curl %s on %s: status %s, want %s", request, from.Name, got, want)
 		}
 	}
-	const trust = "--cacert /etc/etcd/etcd.crt "
+	const trust = "--http1.1 --cacert /etc/etcd/etcd.crt " // the peer port has HTTP/2 only for gRPC
 	for _, port := range []int{2379, 2380} {
 		url := fmt.Sprintf("https://%s:%d/version", n1.IPv4, port)
 		wantStatus(witness, trust+"--cert /etc/etcd/etcd.crt --key /etc/etcd/etcd.key "+url, "200")
