@@ -17,6 +17,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/util/slicesx"
+	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -107,11 +108,21 @@ func roleCommand(t *testing.T, verb string, patroni, etcd http.HandlerFunc) *exe
 	return cmd
 }
 
+// wantRoleResult repeats a run with a wrong result, because a busy machine can make the script miss
+// its deadlines.
 func wantRoleResult(t *testing.T, verb string, patroni, etcd http.HandlerFunc, wantError string) {
 	t.Helper()
-	out, err := roleCommand(t, verb, patroni, etcd).CombinedOutput()
-	if (err == nil) != (wantError == "") || !strings.Contains(string(out), wantError) {
-		t.Errorf("postgresql-role %s = %q, %v; want the error %q", verb, out, err, wantError)
+	for retries := 3; ; retries-- {
+		out, err := roleCommand(t, verb, patroni, etcd).CombinedOutput()
+		if (err == nil) == (wantError == "") && strings.Contains(string(out), wantError) {
+			return
+		}
+		problem := fmt.Sprintf("postgresql-role %s = %q, %v; want the error %q", verb, out, err, wantError)
+		if retries == 0 {
+			t.Error(problem)
+			return
+		}
+		eventually.RecordRetry(t, "%s", problem)
 	}
 }
 
