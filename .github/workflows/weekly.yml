@@ -45,8 +45,8 @@ jobs:
           persist-credentials: false
       - uses: ./.github/actions/setup-go
 
-      - name: Install micromamba, which installs Kubernetes and Helm
-        if: matrix.suite == 'kubernetes'
+      - name: Install micromamba, which installs Kubernetes, Helm and the current Ansible
+        if: matrix.suite == 'kubernetes' || matrix.suite == 'compose'
         run: |
           "$CONDA/bin/conda" create -q -y -p "$RUNNER_TEMP/micromamba" --override-channels -c conda-forge micromamba
           sudo ln -s "$RUNNER_TEMP/micromamba/bin/micromamba" /usr/local/bin/

@@ -2,4 +2,4 @@
   ansible.builtin.command: quorate apply --json {{ '--yes' if quorate_apply_yes | bool else '' }} /etc/quorate/quorate.yaml
   register: quorate_applied
   changed_when: (quorate_applied.stdout | from_json).diff | length > 0
-  run_once: true
+  when: inventory_hostname == quorate_first_host

@@ -1,6 +1,9 @@
 - name: Wait for a healthy cluster
   ansible.builtin.include_tasks: stoppable.yml
 
+- name: Find the lease and the witness token
+  ansible.builtin.include_tasks: survey.yml
+
 # The package restarts the daemon, so a repair must come before the upgrade.
 - name: Find out whether this node would survive a restart
   ansible.builtin.include_tasks: restart_problem.yml
