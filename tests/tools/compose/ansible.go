@@ -91,7 +91,8 @@ func (d *deployment) checkInvalidInventory(ctx context.Context, _ *node) error {
 	if err != nil {
 		return err
 	}
-	if err := d.writeInventory("invalid.yaml", "cluster: prod\n", "cluster: prod\n      witness: "+token+"x\n"); err != nil {
+	mistyped := "witness: " + strings.Replace(token, ":7950/", ":7590/", 1)
+	if err := d.writeInventory("invalid.yaml", "cluster: prod\n", "cluster: prod\n      "+mistyped+"\n"); err != nil {
 		return err
 	}
 	out, err := d.runPlaybook(ctx,
