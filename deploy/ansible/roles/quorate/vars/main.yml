@@ -88,7 +88,7 @@ quorate_pattern: >-
   {{ 'quorate_*_' ~ quorate_dpkg_architecture.stdout ~ '.deb' if ansible_facts.pkg_mgr == 'apt'
      else 'quorate-*.' ~ (ansible_facts.architecture | replace('armv7l', 'armv7hl')) ~ '.rpm' }}
 quorate_source: >-
-  {{ lookup('ansible.builtin.fileglob', quorate_package ~ '/' ~ quorate_pattern)
+  {{ query('ansible.builtin.fileglob', quorate_package ~ '/' ~ quorate_pattern) | join(',')
      if quorate_package is directory else quorate_package }}
 quorate_kind: "{{ quorate_source | urlsplit('path') | splitext | last }}"
 quorate_target: >-
