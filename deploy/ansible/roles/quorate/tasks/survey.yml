@@ -22,6 +22,7 @@
   loop: "{{ [] if quorate_knows_cluster else quorate_nodes | reject('==', inventory_hostname) | list }}"
   register: quorate_other_surveys
   ignore_unreachable: true
+  any_errors_fatal: false # it would end the play despite ignore_unreachable
   failed_when: false
   no_log: true
 
@@ -32,6 +33,7 @@
   changed_when: false
   check_mode: false
   ignore_unreachable: true
+  any_errors_fatal: false # it would end the play despite ignore_unreachable
   failed_when: false
   no_log: true
   when:
