@@ -90,7 +90,10 @@ func TestAnsibleLease(t *testing.T) {
 		"new, virtual":        {want: vmKeys},
 		"new, physical":       {host: ansibleHost{isPhysical: true}},
 		"new, explicit lease": {host: ansibleHost{inventory: map[string]any{"lease": "250ms"}}, want: "lease: 250ms"},
-		"new, explicit renew": {host: ansibleHost{inventory: map[string]any{"renew": "1s"}}, want: "renew: 1s, lease: 3s"},
+		"new, explicit renew": {
+			host: ansibleHost{inventory: map[string]any{"renew": "1s"}},
+			want: "renew: 1s, lease: 3s",
+		},
 		"stopped, default":    {host: ansibleHost{hasJoined: true, file: oldFile}},
 		"stopped, long lease": {host: ansibleHost{hasJoined: true, isPhysical: true, file: vmFile}, want: vmKeys},
 		"running, damaged file": {
@@ -102,7 +105,8 @@ func TestAnsibleLease(t *testing.T) {
 		},
 		"lease unknown": {host: ansibleHost{hasJoined: true}, wantError: "set lease in quorate_config"},
 		"key lost": {
-			host: ansibleHost{hasJoined: true, lostKey: true, file: oldFile}, wantError: "the cluster already exists on n1",
+			host:      ansibleHost{hasJoined: true, lostKey: true, file: oldFile},
+			wantError: "the cluster already exists on n1",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

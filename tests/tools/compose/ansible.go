@@ -268,7 +268,8 @@ func (d *deployment) checkNodes(ctx context.Context, want timing, version string
 		}
 		allVote := !slices.ContainsFunc(st.Members, func(m member) bool { return !m.Voter })
 		if len(st.Members) != 3 || !allVote || !slices.Contains(st.Members, member{host, version, true}) {
-			return fmt.Errorf("%s has the members %+v, want three voters, and itself at version %s", host, st.Members, version)
+			return fmt.Errorf("%s has the members %+v, want three voters, and itself at version %s",
+				host, st.Members, version)
 		}
 		clusters[st.ClusterID] = true
 	}
@@ -296,7 +297,8 @@ func (d *deployment) checkSecrets(ctx context.Context, output string, hosts ...s
 	for _, host := range hosts {
 		journal, journalErr := d.shell(ctx, host, "journalctl --all --output export")
 		files, filesErr := d.shell(ctx, host, "setpriv --reuid nobody --regid nogroup --clear-groups "+
-			"grep -rIs '' /etc /home /root /run /tmp /var/cache /var/lib/private /var/lib/quorate* /var/log /var/tmp || :")
+			"grep -rIs '' /etc /home /root /run /tmp /var/cache /var/lib/private /var/lib/quorate* "+
+			"/var/log /var/tmp || :")
 		if err := errors.Join(journalErr, filesErr); err != nil {
 			return err
 		}
