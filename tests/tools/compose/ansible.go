@@ -6,6 +6,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -157,9 +159,23 @@ func (d *deployment) checkNoSecondKey(ctx context.Context) error {
 	return err
 }
 
-// upgradePair upgrades the nodes, which must keep the lease that the inventory does not name.
+// upgradePair upgrades the witness by hand, as the README describes, and then the nodes. They must
+// keep the lease, which the inventory does not name.
 func (d *deployment) upgradePair(ctx context.Context, _ *node) error {
 	if err := d.usePackage(ctx, newVersion); err != nil {
+		return err
+	}
+	deb, err := os.Open(filepath.Join(d.repoDir(), "dist", "quorate_"+newVersion+"_amd64.deb"))
+	if err != nil {
+		return err
+	}
+	defer deb.Close()
+	nodes, err := d.nodes(ctx)
+	if err != nil {
+		return err
+	}
+	const install = "cat >/root/new.deb; dpkg -i /root/new.deb; quorate status"
+	if _, err := d.engine.docker(ctx, deb, "exec", "-i", nodes["n3"].quorate, "sh", "-ec", install); err != nil {
 		return err
 	}
 	if _, err := d.playbook(ctx, "rolling.yml"); err != nil {
