@@ -208,25 +208,29 @@ func TestPostgreSQLRoleWithoutKey(t *testing.T) {
 	}
 }
 
-// All requests share one deadline, so the script reports its own error before it is killed.
+// All requests share one deadline, so the script reports its own error before it is killed. The
+// stand-in for curl uses up the time of each request, and a busy machine only shortens later ones.
 func TestPostgreSQLRoleFitsTimeout(t *testing.T) {
-	slowKey := func(w http.ResponseWriter, r *http.Request) {
-		time.Sleep(300 * time.Millisecond)
-		v3Key("n1")(w, r)
+	bin := t.TempDir()
+	const curl = `#!/bin/sh
+while [ "$1" != --max-time ]; do shift; done
+echo "$2s" >>"$0.limits"
+sleep "$2"
+exit 28
+`
+	must.Do(t, os.WriteFile(filepath.Join(bin, "curl"), []byte(curl), 0o755))
+	cmd := roleCommand(t, "is-leader", abortReply, abortReply)
+	cmd.Env = append(cmd.Env, "PATH="+bin+":"+os.Getenv("PATH"))
+	if out, err := cmd.CombinedOutput(); err == nil {
+		t.Fatalf("postgresql-role is-leader passed with %q while etcd and Patroni hang, want it to fail", out)
 	}
-	timeout := primaryCheck(t).Timeout
-	fastest := time.Hour
-	for range 10 { // a busy machine delays single runs
-		cmd := roleCommand(t, "is-leader", neverReply, etcdWith(slowKey, neverReply, neverReply))
-		start := time.Now()
-		if out, err := cmd.CombinedOutput(); err == nil {
-			t.Fatalf("postgresql-role is-leader passed with %q while etcd and Patroni hang, want it to fail", out)
-		}
-		if fastest = min(fastest, time.Since(start)); fastest < timeout {
-			return
-		}
+	var total time.Duration
+	for limit := range strings.FieldsSeq(string(must.Get(os.ReadFile(filepath.Join(bin, "curl.limits")))(t))) {
+		total += must.Get(time.ParseDuration(limit))(t)
 	}
-	t.Errorf("postgresql-role is-leader took at least %v while etcd and Patroni hang, want less than %v", fastest, timeout)
+	if timeout := primaryCheck(t).Timeout; total >= timeout {
+		t.Errorf("the requests of postgresql-role is-leader may take %v in all, want less than %v", total, timeout)
+	}
 }
 
 // curl before 7.87 rejects --max-time 0.5 in a locale with a decimal comma.
