@@ -74,14 +74,14 @@ func grepsItself(stmt *syntax.Stmt) bool {
 }
 
 // searchesPlainText reports whether the arguments of grep or pgrep are options from optionLetters,
-// and one pattern that has only letters, digits and the given punctuation.
+// and a pattern that has only letters, digits and the given punctuation.
 func searchesPlainText(args []string, optionLetters, punctuation string) bool {
 	options, patterns := splitOptions(args)
 	isSpecial := func(r rune) bool {
 		return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune(punctuation, r)
 	}
 	return strings.Trim(strings.Join(options, ""), "-"+optionLetters) == "" &&
-		len(patterns) == 1 && !strings.ContainsFunc(patterns[0], isSpecial)
+		len(patterns) > 0 && !strings.ContainsFunc(strings.Join(patterns, " "), isSpecial)
 }
 
 // canExitEarly reports whether s has anything with which it could fail before its last command.
@@ -89,6 +89,10 @@ func (s source) canExitEarly() bool {
 	for node := range syntax.Preorder(s.tree) {
 		e, ok := node.(*syntax.ParamExp)
 		if ok && e.Exp != nil && (e.Exp.Op == syntax.ErrorUnset || e.Exp.Op == syntax.ErrorUnsetOrNull) {
+			return true
+		}
+		// The status in exit $rc is unknown here, even if the only assignment is rc=0.
+		if stmt, ok := node.(*syntax.Stmt); ok && canExit(commandOf(stmt)) {
 			return true
 		}
 	}
@@ -103,7 +107,7 @@ func canExit(c command) bool {
 	}
 	options, _ := c.argsOf("set")
 	isStrict := slices.ContainsFunc(options, func(o string) bool { return hasOptionLetter(o, "eu") })
-	return isStrict || c[0] == "." || c.has("exec", "kill", "source", "trap", "eval", "errexit", "nounset", "pipefail")
+	return isStrict || slices.Index(c, ".") == 0 || c.has("exec", "kill", "source", "trap", "eval", "errexit", "nounset", "pipefail")
 }
 
 // checkFindsOwnShell warns about sh -c with a pgrep that matches the arguments of that shell. The

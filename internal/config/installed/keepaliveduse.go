@@ -43,17 +43,20 @@ func usesKeepalived(p *pipeline) bool {
 	hasList := false // an earlier command lists services or processes
 	for _, c := range p.commands {
 		args, isTool := c.argsOf(processTools...)
-		if filter, ok := c.argsOf("grep", "egrep", "fgrep"); ok && hasList && !slices.Contains(filter, "-v") {
+		if filter, ok := c.argsOf("grep", "egrep", "fgrep", "awk"); ok && hasList && !slices.Contains(filter, "-v") {
 			args = filter
 		}
 		hasList = hasList || isTool
-		namesKeepalived := slices.ContainsFunc(strings.Fields(strings.Join(args, " ")), isKeepalived)
+		namesKeepalived := slices.ContainsFunc(strings.FieldsFunc(strings.Join(args, " "), isPatternSyntax), isKeepalived)
 		if service, _ := c.serviceCall(); namesKeepalived || service == "keepalived" || c.has("keepalived.pid") {
 			return true
 		}
 	}
 	return command(p.inputs).has("keepalived.pid")
 }
+
+// isPatternSyntax reports whether r can surround a name in a pattern, as in grep -E "app|keepalived".
+func isPatternSyntax(r rune) bool { return strings.ContainsRune(` |"'\()`, r) }
 
 func isKeepalived(processOrUnit string) bool {
 	return processOrUnit == "keepalived" || processOrUnit == "keepalived.service"
@@ -64,5 +67,5 @@ func stopsProcess(c command) bool {
 	if args, ok := c.argsOf("kill", "killall", "pkill"); ok {
 		return !slices.Contains(args, "-0") && !strings.Contains(strings.Join(args, " "), "-s 0 ")
 	}
-	return c.has("stop", "restart", "try-restart", "reload-or-restart", "try-reload-or-restart")
+	return c.has("stop", "--stop", "restart", "try-restart", "reload-or-restart", "try-reload-or-restart")
 }

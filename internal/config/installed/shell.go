@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"mvdan.cc/sh/v3/syntax"
+
+	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 // This file reduces the syntax tree of a shell script to the commands that the script runs.
@@ -71,6 +73,7 @@ type pipeline struct {
 	line       int
 	commands   []command
 	inputs     []string // the files that it reads with <
+	documents  []string // its here-documents
 	background bool
 }
 
@@ -89,15 +92,27 @@ func parseShell(text string) *syntax.File {
 	return tree
 }
 
-// maxValueSize is the longest value of a variable that is remembered, in bytes. Without a limit,
-// each x=$x$x would double the memory in use.
+// maxValueSize is the longest value of a variable that is expanded, in bytes.
 const maxValueSize = 256
+
+// variablesOf returns the different values that the pipelines assign to each variable, except "".
+func variablesOf(pipelines []*pipeline) map[string][]string {
+	const maxValues = 8
+	all := map[string][]string{}
+	for _, p := range pipelines {
+		for _, word := range slices.Concat(p.commands...) {
+			name, value, _ := strings.Cut(word, "=")
+			if isAssignment(word) && value != "" && len(all[name]) < maxValues && !slices.Contains(all[name], value) {
+				all[name] = append(all[name], value)
+			}
+		}
+	}
+	return all
+}
 
 // A shellReader lists the pipelines of a script.
 type shellReader struct {
-	// variables holds the value that was last assigned to each variable, in the order of the text.
-	// If it is nil, no variable is expanded.
-	variables map[string]string
+	variables map[string][]string // see variablesOf; may be nil
 	pipelines []*pipeline
 }
 
@@ -119,8 +134,13 @@ func (r *shellReader) readStatement(stmt *syntax.Stmt, p *pipeline) {
 	}
 	p.background = p.background || stmt.Background
 	for _, redirect := range stmt.Redirs {
-		if redirect.Op == syntax.RdrIn {
+		switch {
+		case redirect.Op == syntax.RdrIn:
 			p.inputs = append(p.inputs, r.text(redirect.Word))
+		case redirect.Op == syntax.WordHdoc:
+			p.documents = append(p.documents, r.text(redirect.Word))
+		case redirect.Hdoc != nil:
+			p.documents = append(p.documents, r.join(redirect.Hdoc.Parts, unescapeInQuotes))
 		}
 	}
 	var shared *pipeline // the statements of a list, a loop or a function each get their own
@@ -148,21 +168,13 @@ func asPipe(stmt *syntax.Stmt) *syntax.BinaryCmd {
 	return nil
 }
 
-// command returns the words of stmt, and records its assignments. It returns nil for a compound
-// command.
+// command returns the words of stmt, or nil for a compound command.
 func (r *shellReader) command(stmt *syntax.Stmt) (c command) {
 	switch cmd := stmt.Cmd.(type) {
 	case *syntax.CallExpr:
-		c = r.assign(cmd.Assigns)
-		for _, word := range cmd.Args {
-			if _, isSplit := word.Parts[0].(*syntax.ParamExp); isSplit && len(word.Parts) == 1 {
-				c = append(c, strings.Fields(r.text(word))...)
-			} else {
-				c = append(c, r.text(word))
-			}
-		}
+		c = append(r.assignments(cmd.Assigns), slicesx.Map(cmd.Args, r.text)...)
 	case *syntax.DeclClause: // export, local and the like
-		c = r.assign(cmd.Args)
+		c = r.assignments(cmd.Args)
 	case *syntax.TestClause:
 		c = command{"[["}
 		syntax.Walk(cmd, func(node syntax.Node) bool {
@@ -176,19 +188,16 @@ func (r *shellReader) command(stmt *syntax.Stmt) (c command) {
 	return c
 }
 
-// assign records the assignments, and returns them as words.
-func (r *shellReader) assign(assignments []*syntax.Assign) (words []string) {
-	for _, a := range assignments {
-		if a.Name == nil || a.Value == nil {
-			continue
-		}
-		value := r.text(a.Value)
-		words = append(words, a.Name.Value+"="+value)
-		if a.Append || a.Index != nil || len(value) > maxValueSize {
-			value = unknownValue
-		}
-		if r.variables != nil {
-			r.variables[a.Name.Value] = value
+// assignments returns each assignment as one word, with spaces between the elements of an array.
+func (r *shellReader) assignments(all []*syntax.Assign) (words []string) {
+	for _, a := range all {
+		switch {
+		case a.Name == nil:
+		case a.Array != nil:
+			elements := slicesx.Map(a.Array.Elems, func(e *syntax.ArrayElem) string { return r.text(e.Value) })
+			words = append(words, a.Name.Value+"="+strings.Join(elements, " "))
+		case a.Value != nil:
+			words = append(words, a.Name.Value+"="+r.text(a.Value))
 		}
 	}
 	return words
@@ -199,8 +208,13 @@ var (
 	unescape         = strings.NewReplacer(`\\`, `\`, `\`, ``)
 )
 
-// text returns word without its quotes, and with the values of the known variables.
-func (r *shellReader) text(word *syntax.Word) string { return r.join(word.Parts, unescape) }
+// text returns word, which may be nil, without its quotes and with the values of the known variables.
+func (r *shellReader) text(word *syntax.Word) string {
+	if word == nil {
+		return ""
+	}
+	return r.join(word.Parts, unescape)
+}
 
 func (r *shellReader) join(parts []syntax.WordPart, escapes *strings.Replacer) string {
 	var b strings.Builder
@@ -221,16 +235,26 @@ func (r *shellReader) join(parts []syntax.WordPart, escapes *strings.Replacer) s
 	return b.String()
 }
 
-// expand returns the value of $NAME or ${NAME}. Any other form, such as ${NAME%.*}, is unknown.
+// expand returns the value of a variable that has only one, if that is a single word. It also knows
+// the path in ${NAME:-/PATH}. Any other operator, as in ${NAME%.*}, makes the value unknown.
 func (r *shellReader) expand(e *syntax.ParamExp) string {
-	isPlain := e.Param != nil && !e.Excl && !e.Length && e.Index == nil && e.Slice == nil && e.Repl == nil && e.Exp == nil
-	if !isPlain {
+	if e.Exp != nil && slices.Contains(defaultOperators, e.Exp.Op) {
+		if value := r.text(e.Exp.Word); path.IsAbs(value) {
+			return value
+		}
+	}
+	if e.Param == nil || e.Excl || e.Length || e.Slice != nil || e.Repl != nil || e.Exp != nil {
 		return unknownValue
 	}
-	if value, ok := r.variables[e.Param.Value]; ok {
-		return value
+	values := r.variables[e.Param.Value]
+	if len(values) == 1 && len(values[0]) <= maxValueSize && !strings.Contains(values[0], " ") {
+		return values[0]
 	}
 	return "$" + e.Param.Value
+}
+
+var defaultOperators = []syntax.ParExpOperator{
+	syntax.DefaultUnset, syntax.DefaultUnsetOrNull, syntax.AssignUnset, syntax.AssignUnsetOrNull,
 }
 
 // commandOf returns the words of stmt if it is a simple command. It expands nothing.

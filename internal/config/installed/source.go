@@ -5,7 +5,6 @@ import (
 	"io"
 	"io/fs"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -45,75 +44,37 @@ func (s source) isSystemScript() bool {
 	return s.file != "" && isUnder(s.file, "/bin", "/sbin", "/usr/bin", "/usr/sbin", "/usr/lib", "/etc/init.d")
 }
 
+// isShell reports whether program is a shell, also under a name such as ksh93 or bash-static.
 func isShell(program string) bool {
-	return slices.Contains([]string{"sh", "ash", "bash", "dash", "ksh", "mksh", "zsh"}, path.Base(program))
+	name, _, _ := strings.Cut(path.Base(program), "-")
+	return slices.Contains([]string{"sh", "ash", "bash", "dash", "ksh", "mksh", "zsh"}, strings.TrimRight(name, "0123456789"))
 }
 
-// systemCall matches a line of Python, Perl or the like that passes a string to a shell. Its first
-// group holds a string in double quotes, and its second one in single quotes.
-var systemCall = regexp.MustCompile(`^[^#"']*\b(?:system|[pP]open|run|\w*call|\w*output)\(\s*(?:"([^"]*)"|'([^']*)')`)
-
-// newSource parses text. A script that does not parse has no pipelines, and so causes no warning.
+// newSource parses text. A shell script that does not parse has no pipelines, and so causes no warning.
 func newSource(file, text string) source {
 	s := source{file: file}
 	if strings.HasPrefix(text, "#!") {
 		s.shebang, _, _ = strings.Cut(text, "\n")
 	}
-	reader := shellReader{variables: map[string]string{}}
-	addInline := func(line int, script string) {
-		for _, p := range reader.read(parseShell(script)) {
-			p.line = line
-			s.pipelines = append(s.pipelines, p)
-		}
-	}
-	if s.shebang == "" || slices.ContainsFunc(strings.Fields(s.shebang[len("#!"):]), isShell) {
+	inline := inlineReader{budget: 2 * maxScriptSize}
+	interpreter := strings.Fields(strings.TrimPrefix(s.shebang, "#!"))
+	if len(interpreter) == 0 || slices.ContainsFunc(interpreter, isShell) {
 		s.tree = parseShell(text)
-		s.pipelines = reader.read(s.tree)
+		inline.variables = variablesOf(shellReader{}.read(s.tree))
+		inline.runners = runnersIn(s.tree)
+		s.pipelines = shellReader{variables: inline.variables}.read(s.tree)
 	} else {
 		for i, line := range strings.Split(text, "\n") {
-			if m := systemCall.FindStringSubmatch(line); m != nil {
-				addInline(i+1, m[1]+m[2])
-			}
+			s.pipelines = append(s.pipelines, inline.read(i+1, stringsIn(line))...)
 		}
 	}
-	budget := maxScriptSize // ends the recursion of x='eval $x'; eval $x
-	for i := 0; i < len(s.pipelines); i++ {
-		for _, c := range s.pipelines[i].commands {
-			if script := inlineScript(c); script != "" && len(script) <= budget {
-				budget -= len(script)
-				addInline(s.pipelines[i].line, script)
-			}
+	for i := 0; i < len(s.pipelines); i++ { // the list grows
+		for _, script := range inline.scriptsOf(s.pipelines[i]) {
+			s.pipelines = append(s.pipelines, inline.read(s.pipelines[i].line, script)...)
 		}
 	}
 	slices.SortStableFunc(s.pipelines, func(a, b *pipeline) int { return a.line - b.line })
 	return s
-}
-
-// inlineScript returns the text that c passes to a shell, if any.
-func inlineScript(c command) string {
-	_, c, _ = setpriv.Unwrap(c)
-	for i, word := range c {
-		if text, ok := config.ShellText(c[i:]); ok {
-			return text
-		}
-		name, args := path.Base(word), c[i+1:]
-		switch {
-		case len(args) == 0 || slices.Contains(messagePrinters, name):
-			return ""
-		case name == "eval":
-			return strings.Join(args, " ")
-		case name == "trap":
-			return args[0]
-		case name == "ssh":
-			return args[len(args)-1]
-		case isShell(name) || name == "su" || name == "runuser" || name == "flock":
-			option := slices.IndexFunc(args[:len(args)-1], func(arg string) bool { return hasOptionLetter(arg, "c") })
-			if option >= 0 && !slices.Contains(args[:option], "--") {
-				return args[option+1]
-			}
-		}
-	}
-	return ""
 }
 
 // shellText returns the script of a command of the form sh -c SCRIPT, or of the form that the

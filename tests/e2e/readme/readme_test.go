@@ -208,7 +208,7 @@ func (n *newcomer) doInline(t *testing.T, line string) {
 }
 
 // joinTokenPattern finds the join token in the output of `quorate init`, on a terminal or not.
-var joinTokenPattern = regexp.MustCompile(`(?m)^  (?:quorate init --join )?(\S+:7952/\S+)`)
+var joinTokenPattern = regexp.MustCompile(`(?m)^  (?:quorate init --join )?(\S+:\d+/\S+)`)
 
 // compareConfig checks that each host has the README's configuration, with its own name and
 // address, and with the lease of a virtual machine.
