@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -79,15 +80,16 @@ func afterSeconds(seconds int, command string) string {
 [ $now -lt %d ] || [ -e "$STATE.fired" ] || { touch "$STATE.fired"; %s; }`, seconds, command)
 }
 
-// TestScriptsSetLocale checks that no shipped script depends on how its user's locale reads numbers,
+// TestScriptsSetLocale checks that no shipped shell script depends on how its user's locale reads numbers,
 // sorts text or translates messages.
 func TestScriptsSetLocale(t *testing.T) {
+	shellShebang := regexp.MustCompile(`^#!.*sh\b`)
 	must.Do(t, filepath.WalkDir(".", func(name string, entry fs.DirEntry, err error) error {
 		if err != nil || !entry.Type().IsRegular() {
 			return err
 		}
 		text, err := os.ReadFile(name)
-		if bytes.HasPrefix(text, []byte("#!")) && !bytes.Contains(text, []byte("\nexport LC_ALL=C")) {
+		if shellShebang.Match(text) && !bytes.Contains(text, []byte("\nexport LC_ALL=C")) {
 			t.Errorf("deploy/%s does not set its locale, want a line export LC_ALL=C", name)
 		}
 		return err
@@ -110,7 +112,7 @@ func TestCloudAddress(t *testing.T) {
 			"taken back later": {onSleep: afterSeconds(35, takeBack)},
 			"taken back for at most 3 s": {
 				// If the VIP is still routed elsewhere at the next sleep, the hook has missed it for good.
-				onSleep: `[ ! -e "$STATE.fired" ] || grep -qw here "$STATE" || ` + loseVIP + "\n" +
+				onSleep: `[ $1 = 0 ] || [ ! -e "$STATE.fired" ] || grep -qw here "$STATE" || ` + loseVIP + "\n" +
 					afterSeconds(10, takeBack+`; [ $1 -le 3 ] || `+loseVIP),
 			},
 			"taken back during an outage of the API": {

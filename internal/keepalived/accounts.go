@@ -50,7 +50,7 @@ func (n *node) reportAccount(s *statement, a setpriv.Account) {
 		n.report(s, Decision, "keepalived runs this as the user %s, and ignores it where that user is missing, as in "+
 			"this host's /etc/passwd; under quorate it fails there. Create the user, or remove the script. If %[1]s is "+
 			"meant as an argument, put the whole command in double quotes and import again", a.User)
-	case a.User == defaultScriptUser && n.global.scriptUser == nil && !n.isOnThisHost:
+	case a.User == defaultScriptUser && n.global.scriptUser == nil && !n.host.hasSource:
 		n.addFinding(filePos{File: n.source}, Changed, defaultScriptUser, "scripts without a user run as this one, "+
 			"because it exists on the host of the import; they fail on a node that lacks it")
 	}

@@ -177,12 +177,15 @@ func TestScriptSecurity(t *testing.T) {
 		}
 	}
 
-	res, report := importSecured(t, passwdWithApp, hook("/opt/owned root"), own, "n2/keepalived.conf")
-	if want := `"n1") exit 0;; "n2") exec /opt/owned;;`; !strings.Contains(string(res.YAML), want) {
-		t.Errorf("with a script that is refused on n1, the output lacks %s:\n%s", want, res.YAML)
-	}
-	if want := "remove it if keepalived refuses it there too"; !strings.Contains(report, want) {
-		t.Errorf("with a script that may be refused on n2, the report lacks %q:\n%s", want, report)
+	// A weight that counted on only one host would reverse the order of the hosts.
+	for text, paths := range map[string][]string{
+		hook("/opt/owned root"):                        {"n1/keepalived.conf", "n2/keepalived.conf"},
+		withScript("script /usr/bin/curl", "weight 2"): {"n2/keepalived.conf", own},
+	} {
+		res, _ := importSecured(t, passwdWithApp, text, paths...)
+		if doc := must.Get(config.Parse("imported.yaml", res.YAML))(t).Document; len(doc.Actions()) > 0 {
+			t.Errorf("the import of %q keeps a script that this host refuses, want it omitted on all nodes:\n%s", paths, res.YAML)
+		}
 	}
 }
 

@@ -20,6 +20,10 @@ const (
 	matchInitial                     // like matchPartial, but the last argument may be longer
 )
 
+// replacesArguments matches the servers whose command line shows a title once they have started.
+// keepalived remembers the original one if it has seen the start, but pgrep cannot.
+var replacesArguments = regexp.MustCompile(`^(?:(?:redis|valkey|keydb)-(?:server|sentinel)|php-fpm[\d.]*)$`)
+
 // loadProcess reads what a vrrp_track_process looks for. A process health check knows only names, so
 // anything more becomes a pgrep command.
 func (t *tracker) loadProcess(n *node) {
@@ -49,6 +53,11 @@ func (t *tracker) loadProcess(n *node) {
 		return
 	}
 	words := process.words[1:]
+	if (len(words) > 1 || match != matchName) && replacesArguments.MatchString(path.Base(words[0])) {
+		n.report(process, Lost, "imported by name alone, because this program replaces its arguments with a title. If "+
+			"the host runs several instances, use a tcp or systemd health check instead")
+		words, match, isFullCommand = words[:1], matchName, false
+	}
 	switch {
 	case match != matchName:
 	case len(words) > 1:

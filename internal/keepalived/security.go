@@ -1,6 +1,7 @@
 package keepalived
 
 import (
+	"errors"
 	"io/fs"
 	"path"
 	"slices"
@@ -18,6 +19,8 @@ import (
 type localHost struct {
 	root  fs.FS
 	users map[string]bool // of /etc/passwd; empty if that cannot be read
+	// hasSource is true if one of the imported files is that of this host.
+	hasSource bool
 
 	programs map[string]localProgram // caches inspect, because thousands of commands can share a script
 }
@@ -75,6 +78,7 @@ func (h localHost) inspect(name string) localProgram {
 const maxLinks = 40
 
 // resolve returns an absolute path without symbolic links, or "" if name is relative or does not exist.
+// The path ends early in a directory that this process may not enter.
 func (h localHost) resolve(name string) string {
 	if !path.IsAbs(name) {
 		return ""
@@ -85,6 +89,9 @@ func (h localHost) resolve(name string) string {
 		element, name, _ = strings.Cut(name, "/")
 		next := path.Join(resolved, element)
 		info, err := fs.Lstat(h.root, path.Join(".", next))
+		if errors.Is(err, fs.ErrPermission) {
+			return next
+		}
 		if err != nil {
 			return ""
 		}
@@ -132,7 +139,8 @@ func isUnsafe(info fs.FileInfo) bool {
 }
 
 // isRefused reports whether the script s is known not to run under keepalived, and then reports it as
-// omitted. This host says nothing certain about the script of another, so that is only pointed out.
+// omitted. A keepalived host stands for its peers, so that all nodes keep the same scripts and weights.
+// Any other host says nothing certain about a script, which is then only pointed out.
 func (n *node) isRefused(s *statement, program string, a setpriv.Account) bool {
 	if n.global.scriptSecurity == nil {
 		return false
@@ -150,11 +158,11 @@ func (n *node) isRefused(s *statement, program string, a setpriv.Account) bool {
 	default:
 		return false
 	}
-	// A lone copy is this host's if its script is here, unless that is a program which any host has.
-	isOwnScript := n.isOnlySource && p.path != "" && (p.unsafePart != "" || !isPackaged(p.path))
-	if n.isOnThisHost || isOwnScript {
-		n.report(s, Lost, "omitted from this host's commands: under enable_script_security, keepalived refuses to run "+
-			"it, because %s. To use it, %s, and import again", reason, remedy)
+	// This is a keepalived host if it has the script, unless that is a program which any host has.
+	hasScript := p.path != "" && (p.unsafePart != "" || !isPackaged(p.path))
+	if n.host.hasSource || hasScript {
+		n.report(s, Lost, "omitted: under enable_script_security, keepalived refuses to run it on this host, "+
+			"because %s. To use it, %s, and import again", reason, remedy)
 		return true
 	}
 	n.report(s, Decision, "on this host, enable_script_security would refuse it, because %s. This file may be another "+

@@ -68,16 +68,19 @@ func unverifiableKeys(doc fsm.Document) map[string]bool {
 func reviewAccounts(doc fsm.Document) (p problemList) {
 	const hint = "create it, or use another one; ignore this if it comes from a directory service such as LDAP"
 	seen := map[setpriv.Account]bool{}
-	for _, c := range invocationsOf(doc) {
-		if !c.isWrapped || seen[c.Account] {
-			continue
-		}
-		seen[c.Account] = true
-		if _, err := lookupUser(c.User); err != nil {
-			p.add(c.key, "no such user on this host, so the command fails", c.User, hint)
-		}
-		if _, err := user.LookupGroup(c.Group); err != nil && c.Group != "" {
-			p.add(c.key, "no such group on this host, so the command fails", c.Group, hint)
+	for _, action := range doc.Actions() {
+		c, _ := action.Does.(fsm.CommandCheck)
+		for _, a := range accountsIn(c.Argv) {
+			if seen[a] {
+				continue
+			}
+			seen[a] = true
+			if _, err := lookupUser(a.User); err != nil {
+				p.add(action.Path, "no such user on this host, so the command fails", a.User, hint)
+			}
+			if _, err := user.LookupGroup(a.Group); err != nil && a.Group != "" {
+				p.add(action.Path, "no such group on this host, so the command fails", a.Group, hint)
+			}
 		}
 	}
 	return p

@@ -25,8 +25,8 @@ func Missing(doc fsm.Document) []config.Problem {
 	for _, a := range doc.Actions() {
 		switch action := a.Does.(type) {
 		case fsm.CommandCheck:
-			_, argv, isWrapped := setpriv.Unwrap(action.Argv)
-			if isWrapped {
+			_, argv, _ := setpriv.Unwrap(action.Argv)
+			if len(accountsIn(action.Argv)) > 0 {
 				p.checkProgram(a.Path, []string{setpriv.Path}, loadSandbox)
 			}
 			p.checkProgram(a.Path, argv, loadSandbox)

@@ -10,7 +10,6 @@ type invocation struct {
 	setpriv.Account // User is empty for the daemon's own
 	key             string
 	argv            []string // not empty
-	isWrapped       bool
 }
 
 // invocationOf returns the invocation of an action, or false if the action runs no program.
@@ -23,7 +22,7 @@ func invocationOf(a fsm.SideEffect) (invocation, bool) {
 	if !isWrapped {
 		account = setpriv.Account{User: c.User, AllGroups: true}
 	}
-	return invocation{account, a.Path, argv, isWrapped}, true
+	return invocation{account, a.Path, argv}, true
 }
 
 // invocationsOf returns the invocations of all health checks and hooks in doc.
@@ -34,4 +33,21 @@ func invocationsOf(doc fsm.Document) (all []invocation) {
 		}
 	}
 	return all
+}
+
+// accountsIn returns the account of each wrapped command that argv runs. A hook that combines several
+// scripts has one for each.
+func accountsIn(argv []string) (accounts []setpriv.Account) {
+	commands := []command{argv}
+	if text, ok := shellText(argv); ok {
+		for _, p := range (shellReader{}).read(parseShell(text)) {
+			commands = append(commands, p.commands...)
+		}
+	}
+	for _, c := range commands {
+		if account, _, ok := setpriv.Unwrap(c); ok {
+			accounts = append(accounts, account)
+		}
+	}
+	return accounts
 }

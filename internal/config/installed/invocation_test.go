@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/quorate/quorate/fsm"
+	keepalivedscript "github.com/quorate/quorate/internal/keepalived/script"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/setpriv"
 	"github.com/quorate/quorate/tests/testutil/must"
@@ -35,6 +36,10 @@ func TestReviewOfWrappedHooks(t *testing.T) {
 			if !strings.Contains(got, want) {
 				t.Errorf("review of %s under %+v = %q, want %q", program, a, got, want)
 			}
+		}
+		chain := keepalivedscript.Chain([][]string{{"/bin/true"}, a.Wrap([]string{"/bin/true"})})
+		if got := reviewAccounts(fsm.Document{Hooks: fsm.Hooks{Active: chain}}); len(got) != 1 {
+			t.Errorf("warnings about a hook with two scripts, one under %+v = %q, want one about the user", a, got)
 		}
 		if HookProgramsOf("n1", docWith(a, dir+"/absent")).Unusable() == nil {
 			t.Errorf("Unusable() of a missing script under %+v = nil, want a description", a)
