@@ -167,11 +167,10 @@ func TestPostgreSQLRoleChoosesKey(t *testing.T) {
 		key, lease, v2 http.HandlerFunc
 		wantError      string
 	}{
-		{"leftover in v2", v3Key("n2"), v3TTL(30), oursInV2, "names 'n2'"},
+		{"leftover in v2", v3Key("n2"), v3TTL(30), v2Key(`"value":"n1"`), "names 'n2'"},
 		{"leftover in v3", withoutLease, http.NotFound, oursInV2, ""},
-		{"v2 without the gateway for v3", http.NotFound, http.NotFound, oursInV2, ""},
-		{"v2 with a password for v3", replyStatus(400), http.NotFound, oursInV2, ""},
-		{"another leader, and then etcd hangs", v3Key("n2"), neverReply, neverReply, "names 'n2'"},
+		{"v2 does not wait for v3", neverReply, neverReply, oursInV2, ""},
+		{"another leader, and then etcd hangs", v3Key("n2"), neverReply, http.NotFound, "names 'n2'"},
 		{"last second of the lease", v3Key("n1"), replyText(200, `{"ID":"7587","grantedTTL":"30"}`), http.NotFound,
 			"about to expire"},
 	} {
@@ -191,13 +190,13 @@ func TestPostgreSQLRoleWithoutKey(t *testing.T) {
 		etcd       http.HandlerFunc
 		wantReason string
 	}{
-		{"wrong scope", etcdWith(v3NoKey, http.NotFound, http.NotFound), "v3: no key; v2: status 404"},
+		{"wrong scope", etcdWith(v3NoKey, http.NotFound, http.NotFound), "v2: status 404; v3: no key"},
 		{"no gateway", http.NotFound, "(status 404)"},
 		{"certificate with a common name", replyText(400, refusal+"\n"), refusal},
 		{"key without a TTL", etcdWith(v3NoKey, http.NotFound, v2Key(`"value":"n1"`)), "(no key)"},
 		{"empty reply", replyStatus(200), "(no key)"},
 		{"etcd hangs", neverReply, "timed out"},
-		{"etcd hangs in the second request", etcdWith(v3Key("n1"), neverReply, neverReply), "timed out"},
+		{"etcd hangs in the last request", etcdWith(v3Key("n1"), neverReply, http.NotFound), "timed out"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			wantRoleResult(t, "is-leader", replyStatus(200), tc.etcd, "")

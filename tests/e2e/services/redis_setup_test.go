@@ -9,7 +9,7 @@ import (
 )
 
 // asPrimary starts Redis as before the setup, instead of as a replica of the VIP.
-const asPrimary = "--replicaof no one"
+const asPrimary = "--replicaof no one --repl-diskless-sync-delay 1"
 
 // restartRedis restarts Redis from its snapshot, as the setup does.
 func (h *host) restartRedis(t *testing.T) {
@@ -136,6 +136,20 @@ func TestRedisKeepsExistingData(t *testing.T) {
 			replicateWithLag(t)
 			n2.runUntilOK(t, redisCLI+"GET order | grep kept")
 			n3.stopService(t, "redis")
+		}, "GET order"},
+		{"lost marks, and a replica that has missed two promotions", func(t *testing.T) {
+			restartAll(t)
+			n2.redis(t, "REPLICAOF NO ONE")
+			n2.redis(t, "SET order old")
+			n3.follow(t, n2)
+			n3.run(t, redisDemote)
+			for range 2 {
+				n2.run(t, redisDemote)
+				n2.redis(t, "REPLICAOF NO ONE")
+				n2.redis(t, "SET order kept")
+			}
+			n2.redis(t, "CONFIG RESETSTAT")
+			n2.run(t, "redis-role is-synced")
 		}, "GET order"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
