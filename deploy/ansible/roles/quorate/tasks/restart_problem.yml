@@ -24,6 +24,7 @@
       changed_when: false
       failed_when: false
       check_mode: false
+      no_log: true # the errors quote the file, with its witness token
 
     - name: Accept a valid file
       ansible.builtin.set_fact:
