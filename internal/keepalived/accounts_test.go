@@ -229,3 +229,22 @@ func TestRealScriptSecurity(t *testing.T) {
 		}
 	}
 }
+
+// closedFS denies access to everything inside the directory root, as to an ordinary user.
+type closedFS struct{ fstest.MapFS }
+
+func (f closedFS) Lstat(name string) (fs.FileInfo, error) {
+	if strings.HasPrefix(name, "root/") {
+		return nil, fs.ErrPermission
+	}
+	return f.MapFS.Lstat(name)
+}
+
+func TestScriptInClosedDirectory(t *testing.T) {
+	for uid, want := range map[uint32]localProgram{0: {}, 900: {unsafePart: "/root"}} {
+		fsys := closedFS{fstest.MapFS{"root": {Mode: fs.ModeDir | 0o700, Sys: &syscall.Stat_t{Uid: uid}}}}
+		if got := newLocalHost(fsys).inspect("/root/check"); got != want {
+			t.Errorf("inspect() of a script in a closed directory of uid %d = %+v, want %+v", uid, got, want)
+		}
+	}
+}

@@ -53,7 +53,7 @@ func (t *tracker) loadProcess(n *node) {
 		return
 	}
 	words := process.words[1:]
-	if (len(words) > 1 || match != matchName) && replacesArguments.MatchString(path.Base(words[0])) {
+	if (len(words) > 1 || match != matchName || isFullCommand) && replacesArguments.MatchString(path.Base(words[0])) {
 		n.report(process, Lost, "imported by name alone, because this program replaces its arguments with a title. If "+
 			"the host runs several instances, use a tcp or systemd health check instead")
 		words, match, isFullCommand = words[:1], matchName, false

@@ -68,6 +68,9 @@ func (h localHost) inspect(name string) localProgram {
 		if dir, base := path.Split(file); p.unsafePart == "" && h.resolve(dir) == path.Dir(target) {
 			p.unsafePart = h.findUnsafePart(path.Join(path.Dir(target), base))
 		}
+		if _, err := fs.Lstat(h.root, path.Join(".", target)); err != nil {
+			p.path = "" // only the directories are known to exist
+		}
 		break
 	}
 	h.programs[name] = p
@@ -159,7 +162,7 @@ func (n *node) isRefused(s *statement, program string, a setpriv.Account) bool {
 		return false
 	}
 	// This is a keepalived host if it has the script, unless that is a program which any host has.
-	hasScript := p.path != "" && (p.unsafePart != "" || !isPackaged(p.path))
+	hasScript := p.unsafePart != "" || p.path != "" && !isPackaged(p.path)
 	if n.host.hasSource || hasScript {
 		n.report(s, Lost, "omitted: under enable_script_security, keepalived refuses to run it on this host, "+
 			"because %s. To use it, %s, and import again", reason, remedy)

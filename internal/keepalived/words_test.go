@@ -160,11 +160,15 @@ func TestTrackedCommandLine(t *testing.T) {
 
 // Redis shows a title in place of its arguments, so a search for them would fail on every node.
 func TestTrackedProcessWithTitle(t *testing.T) {
-	text := block("vrrp_track_process p", "process /usr/bin/redis-server /etc/redis.conf") +
-		instanceOn("eth0", oneVIP, "track_process { p }")
-	res, report := importSecured(t, passwdWithDefault, text, "n1.conf")
-	doc := must.Get(config.Parse("imported.yaml", res.YAML))(t).Document
-	if got := doc.Checks[0].Process; got != "redis-server" || !strings.Contains(report, "imported by name alone") {
-		t.Errorf("the tracked process = %q, want redis-server, with its arguments reported as lost:\n%s", got, report)
+	for lines, want := range map[string]string{
+		"process /usr/bin/redis-server /etc/redis.conf": "redis-server",
+		"process /usr/sbin/php-fpm8.2\nfull_command":    "php-fpm8.2",
+	} {
+		text := block("vrrp_track_process p", lines) + instanceOn("eth0", oneVIP, "track_process { p }")
+		res, report := importSecured(t, passwdWithDefault, text, "n1.conf")
+		doc := must.Get(config.Parse("imported.yaml", res.YAML))(t).Document
+		if got := doc.Checks[0].Process; got != want || !strings.Contains(report, "imported by name alone") {
+			t.Errorf("the tracked process of %q = %q, want %s, and a report of the loss:\n%s", lines, got, want, report)
+		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -71,7 +72,7 @@ func reviewAccounts(doc fsm.Document) (p problemList) {
 	for _, action := range doc.Actions() {
 		c, _ := action.Does.(fsm.CommandCheck)
 		for _, a := range accountsIn(c.Argv) {
-			if seen[a] {
+			if seen[a] || strings.Contains(a.User+a.Group, "$") { // a shell expands that
 				continue
 			}
 			seen[a] = true

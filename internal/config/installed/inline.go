@@ -30,6 +30,7 @@ func (r *inlineReader) read(line int, text string) []*pipeline {
 	pipelines := shellReader{variables: r.variables}.read(parseShell(text))
 	for _, p := range pipelines {
 		p.line = line
+		p.background = false // the text may be data, such as a URL
 	}
 	return pipelines
 }
@@ -109,8 +110,9 @@ func runnersIn(tree *syntax.File) map[string]bool {
 }
 
 var (
-	// stringLiteral matches a string of Python, Perl, Ruby or PHP that is on one line.
-	stringLiteral = regexp.MustCompile(`"[^"]*"|'[^']*'|` + "`[^`]*`")
+	// stringLiteral matches a string of Python, Perl, Ruby or PHP that is on one line, as its group. It
+	// also matches a comment and the key of a dictionary, so that the text in those is skipped.
+	stringLiteral = regexp.MustCompile(`\s#.*|["']\w+["']\s*(?::|=>)|("[^"]*"|'[^']*'|` + "`[^`]*`)")
 	// commentOrMessage matches a line of those languages that is a comment or prints a message.
 	commentOrMessage = regexp.MustCompile(`^\s*(?:#|//|(?:print|puts|echo|warn|die|raise|log|syslog)\w*\b)`)
 )
@@ -122,8 +124,10 @@ func stringsIn(line string) string {
 		return ""
 	}
 	var words []string
-	for _, literal := range stringLiteral.FindAllString(line, -1) {
-		words = append(words, literal[1:len(literal)-1])
+	for _, match := range stringLiteral.FindAllStringSubmatch(line, -1) {
+		if literal := match[1]; literal != "" {
+			words = append(words, literal[1:len(literal)-1])
+		}
 	}
 	return strings.Join(words, " ")
 }

@@ -43,7 +43,7 @@ func usesKeepalived(p *pipeline) bool {
 	hasList := false // an earlier command lists services or processes
 	for _, c := range p.commands {
 		args, isTool := c.argsOf(processTools...)
-		if filter, ok := c.argsOf("grep", "egrep", "fgrep", "awk"); ok && hasList && !slices.Contains(filter, "-v") {
+		if filter, ok := c.argsOf("grep", "egrep", "fgrep", "awk"); ok && hasList && !slices.ContainsFunc(filter, invertsMatch) {
 			args = filter
 		}
 		hasList = hasList || isTool
@@ -54,6 +54,8 @@ func usesKeepalived(p *pipeline) bool {
 	}
 	return command(p.inputs).has("keepalived.pid")
 }
+
+func invertsMatch(arg string) bool { return hasOptionLetter(arg, "v") || arg == "--invert-match" }
 
 // isPatternSyntax reports whether r can surround a name in a pattern, as in grep -E "app|keepalived".
 func isPatternSyntax(r rune) bool { return strings.ContainsRune(` |"'\()`, r) }

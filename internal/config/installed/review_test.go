@@ -102,6 +102,7 @@ func TestReviewCheckScript(t *testing.T) {
 		"pidof nginx || pkill 'haproxy|keepalived'":                         stops,
 		"start-stop-daemon --stop --pidfile /run/keepalived.pid":            stops,
 		"python3 -c 'import os; os.system(\"pkill keepalived\")'":           stops,
+		"ps -ef | grep nginx | grep -Ev 'grep|keepalived'":                  "",
 		"x='eval $x; eval $x'\neval $x":                                     "",
 		"x=a\n" + strings.Repeat("x=$x$x\n", 64) + "pidof $x":               "",
 	} {
@@ -115,8 +116,9 @@ func TestReviewConfiguration(t *testing.T) {
 		"opt/stop.sh":   {Data: []byte("pidof nginx || pkill keepalived\n")},
 		"opt/strict.sh": {Data: []byte("#!/bin/sh -e\npidof nginx\nexit 0\n")},
 		"opt/stop.py":   {Data: []byte("#!/usr/bin/python3\nimport os\nif s != 'ok': run(['pkill', 'keepalived'])\n")},
-		"opt/quiet.py":  {Data: []byte("#!/usr/bin/python3\n# os.system('pkill keepalived')\nprint('pkill keepalived')\n")},
-		"opt/binary":    {Data: []byte("#!\x00 pkill keepalived")},
+		"opt/quiet.py": {Data: []byte("#!/usr/bin/python3\n# os.system('pkill keepalived')\nprint('pkill keepalived')\n" +
+			"f({'service': 'keepalived'}) # was: os.system('pkill keepalived')\n")},
+		"opt/binary": {Data: []byte("#!\x00 pkill keepalived")},
 	}
 	check := func(c fsm.Check) fsm.Document { return fsm.Document{Checks: []fsm.Check{c}} }
 	hook := func(text string) fsm.Document {

@@ -23,6 +23,7 @@ func TestSearchIdioms(t *testing.T) {
 		"systemctl \\\n restart app":       "service",
 		"/etc/init.d/app start":            "service",
 		"trap 'rm /run/x' INT TERM":        "trap",
+		"q='a & b'; mysql -e \"$q\"":       "",
 		"trap 'exit 0' HUP":                "",
 		"logger 'run nohup app &'":         "",
 		"echo 'the service did not start'": "",

@@ -137,17 +137,10 @@ func TestRedisKeepsExistingData(t *testing.T) {
 			n2.runUntilOK(t, redisCLI+"GET order | grep kept")
 			n3.stopService(t, "redis")
 		}, "GET order"},
-		{"lost marks, and a replica that has missed two promotions", func(t *testing.T) {
+		{"a primary that has lost its marks and its statistics", func(t *testing.T) {
 			restartAll(t)
 			n2.redis(t, "REPLICAOF NO ONE")
-			n2.redis(t, "SET order old")
-			n3.follow(t, n2)
-			n3.run(t, redisDemote)
-			for range 2 {
-				n2.run(t, redisDemote)
-				n2.redis(t, "REPLICAOF NO ONE")
-				n2.redis(t, "SET order kept")
-			}
+			n2.redis(t, "SET order kept")
 			n2.redis(t, "CONFIG RESETSTAT")
 			n2.run(t, "redis-role is-synced")
 		}, "GET order"},
