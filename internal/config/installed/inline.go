@@ -22,15 +22,19 @@ type inlineReader struct {
 	budget int
 }
 
+// trailingAmpersand matches an & at the end of a line. Any other may be data, as in a URL.
+var trailingAmpersand = regexp.MustCompile(`(?m)&\s*\)?$`)
+
 // read returns the pipelines of text, as if they were all on the given line.
 func (r *inlineReader) read(line int, text string) []*pipeline {
 	if r.budget -= len(text); text == "" || r.budget < 0 {
 		return nil
 	}
 	pipelines := shellReader{variables: r.variables}.read(parseShell(text))
+	endsInAmpersand := trailingAmpersand.MatchString(text)
 	for _, p := range pipelines {
 		p.line = line
-		p.background = false // the text may be data, such as a URL
+		p.background = p.background && endsInAmpersand
 	}
 	return pipelines
 }

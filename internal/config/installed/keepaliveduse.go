@@ -43,7 +43,7 @@ func usesKeepalived(p *pipeline) bool {
 	hasList := false // an earlier command lists services or processes
 	for _, c := range p.commands {
 		args, isTool := c.argsOf(processTools...)
-		if filter, ok := c.argsOf("grep", "egrep", "fgrep", "awk"); ok && hasList && !slices.ContainsFunc(filter, invertsMatch) {
+		if filter, ok := c.argsOf("grep", "egrep", "fgrep", "awk"); ok && hasList && !invertsMatch(c) {
 			args = filter
 		}
 		hasList = hasList || isTool
@@ -55,7 +55,11 @@ func usesKeepalived(p *pipeline) bool {
 	return command(p.inputs).has("keepalived.pid")
 }
 
-func invertsMatch(arg string) bool { return hasOptionLetter(arg, "v") || arg == "--invert-match" }
+// invertsMatch reports whether the filter c drops the lines that match. awk's -v sets a variable.
+func invertsMatch(c command) bool {
+	isInvert := func(arg string) bool { return hasOptionLetter(arg, "v") || arg == "--invert-match" }
+	return !c.has("awk") && slices.ContainsFunc(c, isInvert)
+}
 
 // isPatternSyntax reports whether r can surround a name in a pattern, as in grep -E "app|keepalived".
 func isPatternSyntax(r rune) bool { return strings.ContainsRune(` |"'\()`, r) }

@@ -103,6 +103,7 @@ func TestReviewCheckScript(t *testing.T) {
 		"start-stop-daemon --stop --pidfile /run/keepalived.pid":            stops,
 		"python3 -c 'import os; os.system(\"pkill keepalived\")'":           stops,
 		"ps -ef | grep nginx | grep -Ev 'grep|keepalived'":                  "",
+		`ps -e | awk -v n=1 '$4 == "keepalived"' | grep .`:                  tests,
 		"x='eval $x; eval $x'\neval $x":                                     "",
 		"x=a\n" + strings.Repeat("x=$x$x\n", 64) + "pidof $x":               "",
 	} {

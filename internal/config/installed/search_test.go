@@ -24,6 +24,7 @@ func TestSearchIdioms(t *testing.T) {
 		"/etc/init.d/app start":            "service",
 		"trap 'rm /run/x' INT TERM":        "trap",
 		"q='a & b'; mysql -e \"$q\"":       "",
+		"su app <<EOF\napp &\nEOF":         "background",
 		"trap 'exit 0' HUP":                "",
 		"logger 'run nohup app &'":         "",
 		"echo 'the service did not start'": "",
