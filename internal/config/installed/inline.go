@@ -22,8 +22,8 @@ type inlineReader struct {
 	budget int
 }
 
-// trailingAmpersand matches an & at the end of a line. Any other may be data, as in a URL.
-var trailingAmpersand = regexp.MustCompile(`(?m)&\s*\)?$`)
+// trailingAmpersand matches an & at the end of one of several lines. Any other may be data, as in a URL.
+var trailingAmpersand = regexp.MustCompile(`&[ \t)]*(?:#.*)?\n`)
 
 // read returns the pipelines of text, as if they were all on the given line.
 func (r *inlineReader) read(line int, text string) []*pipeline {
@@ -42,7 +42,10 @@ func (r *inlineReader) read(line int, text string) []*pipeline {
 // scriptsOf returns the texts that p runs as commands.
 func (r *inlineReader) scriptsOf(p *pipeline) (scripts []string) {
 	readsScript := slices.ContainsFunc(p.commands, func(c command) bool {
-		return c.has("at", "su", "ssh", "sh", "bash")
+		sudoArgs, _ := c.argsOf("sudo")
+		options, _ := splitOptions(sudoArgs, "-u")
+		startsShell := slices.ContainsFunc(options, func(option string) bool { return hasOptionLetter(option, "is") })
+		return startsShell || c.has("at", "su", "runuser", "ssh", "sh", "bash")
 	})
 	if readsScript {
 		scripts = slices.Clone(p.documents)

@@ -55,10 +55,11 @@ func usesKeepalived(p *pipeline) bool {
 	return command(p.inputs).has("keepalived.pid")
 }
 
-// invertsMatch reports whether the filter c drops the lines that match. awk's -v sets a variable.
+// invertsMatch reports whether c is a grep that drops the lines that match.
 func invertsMatch(c command) bool {
 	isInvert := func(arg string) bool { return hasOptionLetter(arg, "v") || arg == "--invert-match" }
-	return !c.has("awk") && slices.ContainsFunc(c, isInvert)
+	args, _ := c.argsOf("grep", "egrep", "fgrep")
+	return slices.ContainsFunc(args, isInvert)
 }
 
 // isPatternSyntax reports whether r can surround a name in a pattern, as in grep -E "app|keepalived".
