@@ -39,15 +39,14 @@ func (r *inlineReader) read(line int, text string) []*pipeline {
 	return pipelines
 }
 
+// dataReaders are the commands whose input is text to store, send or print.
+var dataReaders = append([]string{":", "cat", "tee", "read", "mail", "mailx", "sendmail", "curl"}, messagePrinters...)
+
 // scriptsOf returns the texts that p runs as commands.
 func (r *inlineReader) scriptsOf(p *pipeline) (scripts []string) {
-	readsScript := slices.ContainsFunc(p.commands, func(c command) bool {
-		sudoArgs, _ := c.argsOf("sudo")
-		options, _ := splitOptions(sudoArgs, "-u")
-		startsShell := slices.ContainsFunc(options, func(option string) bool { return hasOptionLetter(option, "is") })
-		return startsShell || c.has("at", "su", "runuser", "ssh", "sh", "bash")
-	})
-	if readsScript {
+	readsScript := p.has("at", "su", "runuser", "ssh", "sh", "bash")
+	// Many commands can start a shell, so a here-document is a script unless it is known to be data.
+	if n := len(p.commands); readsScript || n > 0 && !p.commands[n-1].has(dataReaders...) {
 		scripts = slices.Clone(p.documents)
 	}
 	for _, c := range p.commands {
