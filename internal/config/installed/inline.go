@@ -46,8 +46,11 @@ var dataReaders = append([]string{":", "cat", "tee", "read", "mail", "mailx", "s
 func (r *inlineReader) scriptsOf(p *pipeline) (scripts []string) {
 	readsScript := p.has("at", "su", "runuser", "ssh", "sh", "bash")
 	// Many commands can start a shell, so a here-document is a script unless it is known to be data.
-	if n := len(p.commands); readsScript || n > 0 && !p.commands[n-1].has(dataReaders...) {
-		scripts = slices.Clone(p.documents)
+	for _, d := range p.documents {
+		isData := !readsScript && d.reader.has(dataReaders...) && p.commands[len(p.commands)-1].has(dataReaders...)
+		if !isData {
+			scripts = append(scripts, d.text)
+		}
 	}
 	for _, c := range p.commands {
 		if readsScript && (c[0] == "echo" || c[0] == "printf") {

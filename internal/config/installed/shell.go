@@ -73,8 +73,14 @@ type pipeline struct {
 	line       int
 	commands   []command
 	inputs     []string // the files that it reads with <
-	documents  []string // its here-documents
+	documents  []document
 	background bool
+}
+
+// A document is a here-document, and the command that gets it. A compound command is nil.
+type document struct {
+	text   string
+	reader command
 }
 
 // has reports whether one of the commands of p has one of the programs or keywords.
@@ -133,14 +139,15 @@ func (r *shellReader) readStatement(stmt *syntax.Stmt, p *pipeline) {
 		r.pipelines = append(r.pipelines, p)
 	}
 	p.background = p.background || stmt.Background
+	c := r.command(stmt)
 	for _, redirect := range stmt.Redirs {
 		switch {
 		case redirect.Op == syntax.RdrIn:
 			p.inputs = append(p.inputs, r.text(redirect.Word))
 		case redirect.Op == syntax.WordHdoc:
-			p.documents = append(p.documents, r.text(redirect.Word))
+			p.documents = append(p.documents, document{r.text(redirect.Word), c})
 		case redirect.Hdoc != nil:
-			p.documents = append(p.documents, r.join(redirect.Hdoc.Parts, unescapeInQuotes))
+			p.documents = append(p.documents, document{r.join(redirect.Hdoc.Parts, unescapeInQuotes), c})
 		}
 	}
 	var shared *pipeline // the statements of a list, a loop or a function each get their own
@@ -155,7 +162,7 @@ func (r *shellReader) readStatement(stmt *syntax.Stmt, p *pipeline) {
 		}
 		return true
 	})
-	if c := r.command(stmt); len(c) > 0 {
+	if len(c) > 0 {
 		p.commands = append(p.commands, c)
 	}
 }
