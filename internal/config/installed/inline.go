@@ -39,19 +39,23 @@ func (r *inlineReader) read(line int, text string) []*pipeline {
 	return pipelines
 }
 
+// scriptReaders are the usual commands whose input is a script.
+var scriptReaders = []string{"at", "su", "runuser", "ssh", "sh", "bash"}
+
 // dataReaders are the commands whose input is text to store, send or print.
 var dataReaders = append([]string{":", "cat", "tee", "read", "mail", "mailx", "sendmail", "curl"}, messagePrinters...)
 
 // scriptsOf returns the texts that p runs as commands.
 func (r *inlineReader) scriptsOf(p *pipeline) (scripts []string) {
-	readsScript := p.has("at", "su", "runuser", "ssh", "sh", "bash")
 	// Many commands can start a shell, so a here-document is a script unless it is known to be data.
+	mayRunInput := func(c command) bool { return !c.has(dataReaders...) || c.has(scriptReaders...) }
+	isPipedToShell := slices.ContainsFunc(p.consumers, mayRunInput)
 	for _, d := range p.documents {
-		isData := !readsScript && d.reader.has(dataReaders...) && p.commands[len(p.commands)-1].has(dataReaders...)
-		if !isData {
+		if isPipedToShell || mayRunInput(d.reader) {
 			scripts = append(scripts, d.text)
 		}
 	}
+	readsScript := p.has(scriptReaders...)
 	for _, c := range p.commands {
 		if readsScript && (c[0] == "echo" || c[0] == "printf") {
 			scripts = append(scripts, c[len(c)-1])

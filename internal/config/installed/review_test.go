@@ -108,6 +108,7 @@ func TestReviewCheckScript(t *testing.T) {
 		"cat <<EOF | mail -s \"$(hostname)\" root\nrun pkill keepalived\nEOF\npidof nginx": "",
 		"sudo -i <<EOF | tee /log\npkill keepalived\nEOF":                                  stops,
 		"( ksh ) <<EOF\npkill keepalived\nEOF":                                             stops,
+		"cat <<EOF | ksh | logger\npkill keepalived\nEOF":                                  stops,
 		"x='eval $x; eval $x'\neval $x":                                                    "",
 		"x=a\n" + strings.Repeat("x=$x$x\n", 64) + "pidof $x":                              "",
 	} {

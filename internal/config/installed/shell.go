@@ -74,6 +74,7 @@ type pipeline struct {
 	commands   []command
 	inputs     []string // the files that it reads with <
 	documents  []document
+	consumers  []command // the commands after a |, with nil for a compound one
 	background bool
 }
 
@@ -149,6 +150,9 @@ func (r *shellReader) readStatement(stmt *syntax.Stmt, p *pipeline) {
 		case redirect.Hdoc != nil:
 			p.documents = append(p.documents, document{r.join(redirect.Hdoc.Parts, unescapeInQuotes), c})
 		}
+	}
+	if pipe := asPipe(stmt); pipe != nil {
+		p.consumers = append(p.consumers, r.command(pipe.Y))
 	}
 	var shared *pipeline // the statements of a list, a loop or a function each get their own
 	if _, isSimple := stmt.Cmd.(*syntax.CallExpr); isSimple || asPipe(stmt) != nil {
