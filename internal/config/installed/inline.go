@@ -47,15 +47,16 @@ var dataReaders = append([]string{":", "cat", "tee", "read", "mail", "mailx", "s
 
 // scriptsOf returns the texts that p runs as commands.
 func (r *inlineReader) scriptsOf(p *pipeline) (scripts []string) {
-	// Many commands can start a shell, so a here-document is a script unless it is known to be data.
-	mayRunInput := func(c command) bool { return !c.has(dataReaders...) || c.has(scriptReaders...) }
-	isPipedToShell := slices.ContainsFunc(p.consumers, mayRunInput)
+	readsScript := p.has(scriptReaders...)
+	// Many commands can start a shell, so a here-document is a script unless it is known to be data. The
+	// last command gets the text in eval "$(cat <<EOF)".
+	mayRunInput := func(c command) bool { return !c.has(dataReaders...) }
 	for _, d := range p.documents {
-		if isPipedToShell || mayRunInput(d.reader) {
+		if readsScript || slices.ContainsFunc(p.consumers, mayRunInput) || mayRunInput(d.reader) ||
+			mayRunInput(p.commands[len(p.commands)-1]) {
 			scripts = append(scripts, d.text)
 		}
 	}
-	readsScript := p.has(scriptReaders...)
 	for _, c := range p.commands {
 		if readsScript && (c[0] == "echo" || c[0] == "printf") {
 			scripts = append(scripts, c[len(c)-1])

@@ -109,6 +109,7 @@ func TestReviewCheckScript(t *testing.T) {
 		"sudo -i <<EOF | tee /log\npkill keepalived\nEOF":                                  stops,
 		"( ksh ) <<EOF\npkill keepalived\nEOF":                                             stops,
 		"cat <<EOF | ksh | logger\npkill keepalived\nEOF":                                  stops,
+		"eval \"$(cat <<EOF\npkill keepalived\nEOF\n)\"":                                   stops,
 		"x='eval $x; eval $x'\neval $x":                                                    "",
 		"x=a\n" + strings.Repeat("x=$x$x\n", 64) + "pidof $x":                              "",
 	} {
