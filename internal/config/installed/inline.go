@@ -40,10 +40,10 @@ func (r *inlineReader) read(line int, text string) []*pipeline {
 }
 
 // scriptReaders are the usual commands whose input is a script.
-var scriptReaders = []string{"at", "su", "runuser", "ssh", "sh", "bash"}
+var scriptReaders = []string{"at", "su", "runuser", "ssh", "sh", "bash", "ksh", "eval"}
 
 // dataReaders are the commands whose input is text to store, send or print.
-var dataReaders = append([]string{":", "cat", "tee", "read", "mail", "mailx", "sendmail", "curl"}, messagePrinters...)
+var dataReaders = append([]string{":", "cat", "tee", "mail", "mailx", "sendmail", "curl"}, messagePrinters...)
 
 // scriptsOf returns the texts that p runs as commands.
 func (r *inlineReader) scriptsOf(p *pipeline) (scripts []string) {

@@ -110,6 +110,8 @@ func TestReviewCheckScript(t *testing.T) {
 		"( ksh ) <<EOF\npkill keepalived\nEOF":                                             stops,
 		"cat <<EOF | ksh | logger\npkill keepalived\nEOF":                                  stops,
 		"eval \"$(cat <<EOF\npkill keepalived\nEOF\n)\"":                                   stops,
+		"eval \"$(cat <<EOF\npkill keepalived\nEOF\n)\" | logger":                          stops,
+		"read c <<EOF\npkill keepalived\nEOF\n$c":                                          stops,
 		"x='eval $x; eval $x'\neval $x":                                                    "",
 		"x=a\n" + strings.Repeat("x=$x$x\n", 64) + "pidof $x":                              "",
 	} {
