@@ -36,7 +36,8 @@ func TestReplaceHostOfImportedPair(t *testing.T) {
 		if st.command == "quorate init --invite" { // step 4 comes before it
 			s.run(t, "n1", `sed -i 's/\bn2\b/n4/g; s/10\.0\.0\.2\b/10.0.0.4/g' `+configFile)
 			s.run(t, "n1", "systemctl reload quorate && quorate apply "+configFile)
-			st.output = strings.TrimRight(st.output, "\n") + " --node n4" // the only name in the priorities that no node has
+			// n4 is the only name in the priorities that no node has.
+			st.output = strings.Replace(st.output, "--join -", "--join - --node n4", 1)
 		}
 		must.Do(t, s.perform(t, st, patientLimits, promise{}))
 	}
