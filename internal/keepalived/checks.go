@@ -46,8 +46,7 @@ func (t *translation) addChecks(g *group, uses []trackerUse) {
 	}
 	variants := slicesx.GroupBy(uses, trackerUse.settings)
 	differs := func(variant []trackerUse) bool { return !t.isSameOnAllNodes(g, variant) }
-	isByName := func(u trackerUse) bool { return u.argv == nil }
-	if first := uses[0]; slices.ContainsFunc(uses, isByName) && slices.ContainsFunc(variants, differs) {
+	if first := uses[0]; first.argv == nil && slices.ContainsFunc(variants, differs) {
 		t.dropsSetting = true
 		t.report(first.stmt, Decision, "the nodes differ in whether or how %s tracks this, but only a script can "+
 			"differ between nodes; the settings of %s are imported for all; keep them, or use a command health check "+

@@ -2,7 +2,6 @@ package keepalived
 
 import (
 	"cmp"
-	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -118,57 +117,23 @@ func TestEveryOption(t *testing.T) {
 	}
 }
 
-// TestTrackedCommandLine runs the imported health check against a real process. The expected results
-// follow keepalived.conf(5).
-func TestTrackedCommandLine(t *testing.T) {
-	if _, err := exec.LookPath("/usr/bin/pgrep"); err != nil {
-		t.Skip("needs pgrep")
-	}
-	dir := t.TempDir()
-	start := func(name string, args ...string) {
-		cmd := exec.CommandContext(t.Context(), "/bin/sh", append([]string{"-c", "read x"}, args...)...)
-		cmd.Args[0] = name
-		must.Get(cmd.StdinPipe())(t)
-		must.Do(t, cmd.Start())
-		t.Cleanup(func() { _ = cmd.Wait() }) // the context has killed it
-	}
-	start(dir+"/app", "--port=80", "[a]+$é")
-	start("web: master process "+dir+"/web", "-g")
-	app := "process " + dir + `/app -c "read x" `
-	for lines, want := range map[string]bool{
-		app + "--port=80 [a]+$é":                   true,
-		app + "--port=80 a":                        false,
-		app + "--port=80":                          false,
-		app + "--port=80\nparam_match partial":     true,
-		app + "--port=8\nparam_match partial":      false,
-		app + "--port=8\nparam_match initial":      true,
-		app + "--port=9\nparam_match initial":      false,
-		"full_command\nprocess " + dir + "/app":    true,
-		"full_command\nprocess " + dir + "/ap":     false,
-		"param_match\nprocess " + dir + "/app":     false,
-		"process " + dir + `/web -c "read x" -g`:   true,
-		"process " + dir + `/other -c "read x" -g`: false,
-	} {
-		text := block("vrrp_track_process p", lines) + instanceOn("eth0", oneVIP, "track_process { p }")
-		doc, _ := importOnHost(t, text, map[string]string{"etc/passwd": passwdWithDefault})
-		argv := doc.Checks[0].Command.Argv
-		if err := exec.Command(argv[0], argv[1:]...).Run(); (err == nil) != want {
-			t.Errorf("for %q, the health check %q returned %v, want it to pass = %t", lines, argv, err, want)
-		}
-	}
-}
-
-// Redis shows a title in place of its arguments, so a search for them would fail on every node.
-func TestTrackedProcessWithTitle(t *testing.T) {
-	for lines, want := range map[string]string{
-		"process /usr/bin/redis-server /etc/redis.conf": "redis-server",
-		"process /usr/sbin/php-fpm8.2\nfull_command":    "php-fpm8.2",
+// A search for the arguments would fail on every node if the program shows a title in their place.
+func TestTrackedProcessArguments(t *testing.T) {
+	for lines, wantLoss := range map[string]bool{
+		"process /usr/bin/app":               false,
+		"process /usr/bin/app --port=80":     true,
+		"process /usr/bin/app\nfull_command": true,
+		"param_match initial\nprocess app":   true,
 	} {
 		text := block("vrrp_track_process p", lines) + instanceOn("eth0", oneVIP, "track_process { p }")
 		res, report := importSecured(t, passwdWithDefault, text, "n1.conf")
 		doc := must.Get(config.Parse("imported.yaml", res.YAML))(t).Document
-		if got := doc.Checks[0].Process; got != want || !strings.Contains(report, "imported by name alone") {
-			t.Errorf("the tracked process of %q = %q, want %s, and a report of the loss:\n%s", lines, got, want, report)
+		isLost := slices.ContainsFunc(res.Report.Findings, func(f Finding) bool {
+			return f.Class == Lost && f.Text == grammar.ProcessNameText
+		})
+		if got := doc.Checks[0].Process; got != "app" || isLost != wantLoss {
+			t.Errorf("import of %q: process = %q, loss reported = %t, want app and %t:\n%s",
+				lines, got, isLost, wantLoss, report)
 		}
 	}
 }

@@ -16,6 +16,9 @@ const (
 	pollingText  = "quorate learns of a lost link from the kernel, and does not poll the driver; check that " +
 		"`ip link` shows NO-CARRIER when the cable is out, or a failover takes about 4 s"
 	QuorumText = "a process health check does not count processes; use a command check that does"
+
+	ProcessNameText = "a process health check matches only the name, so any other process with that name keeps it " +
+		"passing; use a systemd or tcp health check, or a command check with pgrep -f"
 )
 
 var (
@@ -185,9 +188,10 @@ var scriptKeywords = build([]row{
 })
 
 var processKeywords = build([]row{
-	{"process param_match full_command weight quorum", translatedValue},
+	{"process weight quorum", translatedValue},
 	{"delay fork_delay terminate_delay", reportedValue(Lost, "not supported; use rise and fall")},
 	{"quorum_max", reportedValue(Lost, QuorumText)},
+	{"param_match full_command", reportedValue(Lost, ProcessNameText)},
 })
 
 var trackFileKeywords = build([]row{
