@@ -42,21 +42,24 @@ func (r *inlineReader) read(line int, text string) []*pipeline {
 // scriptReaders are the usual commands whose input is a script.
 var scriptReaders = []string{"at", "su", "runuser", "ssh", "sh", "bash", "ksh", "eval"}
 
-// dataReaders are the commands whose input is text to store, send or print.
-var dataReaders = append([]string{":", "cat", "tee", "mail", "mailx", "sendmail", "curl"}, messagePrinters...)
+// messageReaders are the commands that only print or send their input.
+var messageReaders = append([]string{":", "cat", "mail", "mailx", "sendmail", "curl"}, messagePrinters...)
+
+// mayRunInput reports whether c may run its input as a script. Many commands can start a shell, so that
+// holds unless c is known to treat it as a message.
+func mayRunInput(c command) bool {
+	i := slices.IndexFunc(c, func(word string) bool { return !isAssignment(word) && word != "sudo" })
+	return i < 0 || !slices.Contains(messageReaders, path.Base(c[i]))
+}
 
 // scriptsOf returns the texts that p runs as commands.
 func (r *inlineReader) scriptsOf(p *pipeline) (scripts []string) {
-	readsScript := p.has(scriptReaders...)
-	// Many commands can start a shell, so a here-document is a script unless it is known to be data. The
-	// last command gets the text in eval "$(cat <<EOF)".
-	mayRunInput := func(c command) bool { return !c.has(dataReaders...) }
-	for _, d := range p.documents {
-		if readsScript || slices.ContainsFunc(p.consumers, mayRunInput) || mayRunInput(d.reader) ||
-			mayRunInput(p.commands[len(p.commands)-1]) {
-			scripts = append(scripts, d.text)
+	if slices.ContainsFunc(p.receivers, mayRunInput) {
+		for _, text := range p.documents { // the language is unknown
+			scripts = append(append(scripts, text), commandLinesIn(text)...)
 		}
 	}
+	readsScript := p.has(scriptReaders...)
 	for _, c := range p.commands {
 		if readsScript && (c[0] == "echo" || c[0] == "printf") {
 			scripts = append(scripts, c[len(c)-1])
@@ -92,7 +95,7 @@ func (r *inlineReader) scriptsIn(c command) (scripts []string) {
 		case name == "ssh":
 			return args[len(args)-1:]
 		case interpreterName.MatchString(name) && inlineCode.MatchString(args[0]):
-			return []string{stringsIn(args[len(args)-1])}
+			return commandLinesIn(args[len(args)-1])
 		case isShell(name) || name == "su" || name == "runuser" || name == "flock":
 			option := slices.IndexFunc(args[:len(args)-1], func(arg string) bool { return hasOptionLetter(arg, "c") })
 			if option >= 0 && !slices.Contains(args[:option], "--") {
@@ -121,27 +124,4 @@ func runnersIn(tree *syntax.File) map[string]bool {
 		}
 	}
 	return runners
-}
-
-var (
-	// stringLiteral matches a string of Python, Perl, Ruby or PHP that is on one line, as its group. It
-	// also matches a comment and the key of a dictionary, so that the text in those is skipped.
-	stringLiteral = regexp.MustCompile(`\s#.*|["']\w+["']\s*(?::|=>)|("[^"]*"|'[^']*'|` + "`[^`]*`)")
-	// commentOrMessage matches a line of those languages that is a comment or prints a message.
-	commentOrMessage = regexp.MustCompile(`^\s*(?:#|//|(?:print|puts|echo|warn|die|raise|log|syslog)\w*\b)`)
-)
-
-// stringsIn returns the strings of a line of another language as one command line. That covers both
-// system("service app stop") and run(["service", "app", "stop"]).
-func stringsIn(line string) string {
-	if commentOrMessage.MatchString(line) {
-		return ""
-	}
-	var words []string
-	for _, match := range stringLiteral.FindAllStringSubmatch(line, -1) {
-		if literal := match[1]; literal != "" {
-			words = append(words, literal[1:len(literal)-1])
-		}
-	}
-	return strings.Join(words, " ")
 }

@@ -112,11 +112,32 @@ func TestReviewCheckScript(t *testing.T) {
 		"eval \"$(cat <<EOF\npkill keepalived\nEOF\n)\"":                                   stops,
 		"eval \"$(cat <<EOF\npkill keepalived\nEOF\n)\" | logger":                          stops,
 		"read c <<EOF\npkill keepalived\nEOF\n$c":                                          stops,
+		"sudo -iu mail <<EOF\npkill keepalived\nEOF":                                       stops,
+		"sudo mail root <<EOF >/dev/null\nrun pkill keepalived\nEOF":                       "",
+		"cat >/run/x <<EOF\npkill keepalived\nEOF\nsh /run/x":                              stops,
+		"python3 <<EOF\nimport os\nos.system('pkill keepalived')\nEOF":                     stops,
+		"ssh n2 perl <<EOF\nsystem 'pkill keepalived';\nEOF":                               stops,
 		"x='eval $x; eval $x'\neval $x":                                                    "",
 		"x=a\n" + strings.Repeat("x=$x$x\n", 64) + "pidof $x":                              "",
 	} {
 		root := fstest.MapFS{"opt/c.sh": {Data: []byte("#!/bin/sh\n" + body + "\n")}}
 		wantProblem(t, body, Host{Root: root}.Review(commandCheck("", "/opt/c.sh")), want)
+	}
+}
+
+func TestReviewInterpreters(t *testing.T) {
+	const stops = "fails over by stopping keepalived"
+	for text, want := range map[string]string{
+		"#!/usr/bin/python3\nos.system('''\nsleep 1\npkill \"keepalived\"\n''')": "(line 4) " + stops,
+		"#!/usr/bin/python3\nos.system('''pkill keepalived\n''')":                "(line 2) " + stops,
+		"#!/usr/bin/python3 # not sh\nos.system('pkill keepalived')":             stops,
+		"#!/usr/bin/perl\nmy $out = qx(pkill keepalived);":                       stops,
+		"#!/usr/bin/ruby\nout = `pkill keepalived`":                              stops,
+		"#!/bin/bash;\nif ! pidof nginx; then pkill keepalived\nfi":              stops,
+		"#!/bin/bash#check\npidof nginx\nexit 0":                                 "(line 3) always exits",
+	} {
+		root := fstest.MapFS{"opt/c": {Data: []byte(text + "\n")}}
+		wantProblem(t, text, Host{Root: root}.Review(commandCheck("", "/opt/c")), want)
 	}
 }
 

@@ -18,19 +18,21 @@ func TestSearchIgnoresScriptsOfPackages(t *testing.T) {
 func TestSearchIdioms(t *testing.T) {
 	idioms := map[string]Idiom{"background": StartsInBackground, "service": StartsService, "trap": TrapsTermination}
 	for text, want := range map[string]string{
-		"app & sleep 1":                             "background",
-		"{ app; app; } &":                           "background",
-		"systemctl \\\n restart app":                "service",
-		"/etc/init.d/app start":                     "service",
-		"trap 'rm /run/x' INT TERM":                 "trap",
-		"q='a & b'; mysql -e \"$q\"":                "",
-		"su app <<EOF\napp &\nEOF":                  "background",
-		"sudo -iu app <<EOF\napp & # start it\nEOF": "background",
-		"sudo tee /opt/s <<EOF\napp &\nEOF":         "",
-		`python3 -c 'get("http://x/?a=1&" + q)'`:    "",
-		"trap 'exit 0' HUP":                         "",
-		"logger 'run nohup app &'":                  "",
-		"echo 'the service did not start'":          "",
+		"app & sleep 1":                                        "background",
+		"{ app; app; } &":                                      "background",
+		"systemctl \\\n restart app":                           "service",
+		"/etc/init.d/app start":                                "service",
+		"trap 'rm /run/x' INT TERM":                            "trap",
+		"q='a & b'; mysql -e \"$q\"":                           "",
+		"su app <<EOF\napp &\nEOF":                             "background",
+		"sudo -iu app <<EOF\napp & # start it\nEOF":            "background",
+		"sudo mail root <<EOF\napp &\nEOF":                     "",
+		"python3 <<EOF\nos.system(\"\"\"\napp &\n\"\"\")\nEOF": "background",
+		`python3 -c 'run(["trap", "x", "TERM"])'`:              "",
+		`python3 -c 'get("http://x/?a=1&" + q)'`:               "",
+		"trap 'exit 0' HUP":                                    "",
+		"logger 'run nohup app &'":                             "",
+		"echo 'the service did not start'":                     "",
 	} {
 		for name, idiom := range idioms {
 			got := Search(fstest.MapFS{}, commandCheck("", "/bin/sh", "-c", text), idiom)

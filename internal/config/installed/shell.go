@@ -72,16 +72,12 @@ func isAssignment(word string) bool {
 type pipeline struct {
 	line       int
 	commands   []command
-	inputs     []string // the files that it reads with <
-	documents  []document
-	consumers  []command // the commands after a |, with nil for a compound one
 	background bool
-}
-
-// A document is a here-document, and the command that gets it. A compound command is nil.
-type document struct {
-	text   string
-	reader command
+	inputs     []string // the files that it reads with <
+	documents  []string // its here-documents
+	// receivers are the commands that may get the text of a here-document. A compound command or a
+	// file is nil.
+	receivers []command
 }
 
 // has reports whether one of the commands of p has one of the programs or keywords.
@@ -141,18 +137,18 @@ func (r *shellReader) readStatement(stmt *syntax.Stmt, p *pipeline) {
 	}
 	p.background = p.background || stmt.Background
 	c := r.command(stmt)
+	earlierDocuments := len(p.documents)
 	for _, redirect := range stmt.Redirs {
 		switch {
 		case redirect.Op == syntax.RdrIn:
 			p.inputs = append(p.inputs, r.text(redirect.Word))
 		case redirect.Op == syntax.WordHdoc:
-			p.documents = append(p.documents, document{r.text(redirect.Word), c})
+			p.documents = append(p.documents, r.text(redirect.Word))
 		case redirect.Hdoc != nil:
-			p.documents = append(p.documents, document{r.join(redirect.Hdoc.Parts, unescapeInQuotes), c})
+			p.documents = append(p.documents, r.join(redirect.Hdoc.Parts, unescapeInQuotes))
+		case redirect.Op == syntax.RdrOut && !isUnder(r.text(redirect.Word), "/dev"):
+			p.receivers = append(p.receivers, nil)
 		}
-	}
-	if pipe := asPipe(stmt); pipe != nil {
-		p.consumers = append(p.consumers, r.command(pipe.Y))
 	}
 	var shared *pipeline // the statements of a list, a loop or a function each get their own
 	if _, isSimple := stmt.Cmd.(*syntax.CallExpr); isSimple || asPipe(stmt) != nil {
@@ -166,6 +162,11 @@ func (r *shellReader) readStatement(stmt *syntax.Stmt, p *pipeline) {
 		}
 		return true
 	})
+	if pipe := asPipe(stmt); pipe != nil {
+		p.receivers = append(p.receivers, r.command(pipe.Y))
+	} else if len(p.documents) > earlierDocuments { // its own, or that of eval "$(cat <<EOF)"
+		p.receivers = append(p.receivers, c)
+	}
 	if len(c) > 0 {
 		p.commands = append(p.commands, c)
 	}

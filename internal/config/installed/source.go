@@ -50,22 +50,29 @@ func isShell(program string) bool {
 	return slices.Contains([]string{"sh", "ash", "bash", "dash", "ksh", "mksh", "zsh"}, strings.TrimRight(name, "0123456789"))
 }
 
+// selectsShell reports whether a #! line, which may be empty or mistyped, is that of a shell script.
+func selectsShell(shebang string) bool {
+	words := strings.FieldsFunc(shebang, func(r rune) bool { return strings.ContainsRune("#!;/ \t\r", r) })
+	return len(words) == 0 || slices.ContainsFunc(words, isShell) && !slices.ContainsFunc(words, interpreterName.MatchString)
+}
+
 // newSource parses text. A shell script that does not parse has no pipelines, and so causes no warning.
 func newSource(file, text string) source {
 	s := source{file: file}
 	if strings.HasPrefix(text, "#!") {
 		s.shebang, _, _ = strings.Cut(text, "\n")
 	}
-	inline := inlineReader{budget: 2 * maxScriptSize}
-	interpreter := strings.Fields(strings.TrimPrefix(s.shebang, "#!"))
-	if len(interpreter) == 0 || slices.ContainsFunc(interpreter, isShell) {
+	inline := inlineReader{budget: 4 * maxScriptSize}
+	if selectsShell(s.shebang) {
 		s.tree = parseShell(text)
 		inline.variables = variablesOf(shellReader{}.read(s.tree))
 		inline.runners = runnersIn(s.tree)
 		s.pipelines = shellReader{variables: inline.variables}.read(s.tree)
 	} else {
-		for i, line := range strings.Split(text, "\n") {
-			s.pipelines = append(s.pipelines, inline.read(i+1, stringsIn(line))...)
+		for i, line := range strings.SplitAfter(text, "\n") {
+			for _, commandLine := range commandLinesIn(line) {
+				s.pipelines = append(s.pipelines, inline.read(i+1, commandLine)...)
+			}
 		}
 	}
 	for i := 0; i < len(s.pipelines); i++ { // the list grows
