@@ -3,6 +3,7 @@ package deploy
 import (
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -50,7 +51,7 @@ func TestRollingRestartSparesNodeThatCannotStart(t *testing.T) {
 }
 
 // copyPlaybook returns a copy of rolling.yml that keeps the configuration file in dir, and only logs the
-// installation and the restart.
+// installation, the start and the restart.
 func copyPlaybook(t *testing.T, dir string) (playbook string) {
 	const tasks = "roles/quorate/tasks"
 	root := filepath.Join(dir, "ansible")
@@ -59,6 +60,7 @@ func copyPlaybook(t *testing.T, dir string) (playbook string) {
 	const restart = "ansible.builtin.systemd:\n" +
 		"        name: quorate\n        daemon_reload: true\n        state: restarted\n"
 	replacer := strings.NewReplacer("/etc/quorate", dir, restart, logTask("restart"))
+	start := regexp.MustCompile(`ansible.builtin.systemd:\n(?:    .*\n)+`)
 	for _, file := range must.Get(filepath.Glob(filepath.Join(root, tasks, "*.yml")))(t) {
 		text := replacer.Replace(string(must.Get(os.ReadFile(file))(t)))
 		switch filepath.Base(file) {
@@ -66,6 +68,9 @@ func copyPlaybook(t *testing.T, dir string) (playbook string) {
 			text = "- " + logTask("install")
 		case "ready.yml", "apply.yml":
 			text = "[]\n"
+		case "main.yml":
+			text = start.ReplaceAllLiteralString(text, logTask("start"))
+			fallthrough
 		case "rolling.yml":
 			if strings.Contains(text, "systemd") {
 				t.Fatalf("the copy of %s would still restart a service of this machine", file)
