@@ -117,6 +117,7 @@ func TestReviewCheckScript(t *testing.T) {
 		"cat >/run/x <<EOF\npkill keepalived\nEOF\nsh /run/x":                              stops,
 		"python3 <<EOF\nimport os\nos.system('pkill keepalived')\nEOF":                     stops,
 		"ssh n2 perl <<EOF\nsystem 'pkill keepalived';\nEOF":                               stops,
+		"export c=$(cat <<EOF\npkill keepalived\nEOF\n)\nsh -c \"$c\"":                     stops,
 		"x='eval $x; eval $x'\neval $x":                                                    "",
 		"x=a\n" + strings.Repeat("x=$x$x\n", 64) + "pidof $x":                              "",
 	} {

@@ -151,7 +151,7 @@ func (r *shellReader) readStatement(stmt *syntax.Stmt, p *pipeline) {
 		}
 	}
 	var shared *pipeline // the statements of a list, a loop or a function each get their own
-	if _, isSimple := stmt.Cmd.(*syntax.CallExpr); isSimple || asPipe(stmt) != nil {
+	if len(c) > 0 || asPipe(stmt) != nil {
 		shared = p
 	}
 	syntax.Walk(stmt, func(node syntax.Node) bool {
