@@ -17,9 +17,9 @@ const (
 	newToken = "10.0.0.4:7950/NEWNEWNEWNEWNEWNEWNEWNEWNEWNEW"
 )
 
-// fakePairProgram is quorate on a pair whose inventory names a new witness. Once the configuration file
-// has the new token, the nodes need more status requests to switch than a run makes without waiting.
-// They then create the file "switched".
+// fakePairProgram is quorate on a pair whose inventory names a new witness. Once the configuration
+// file has the new token, the nodes need more status requests to switch than a run makes without
+// waiting. They then create the file "switched".
 const fakePairProgram = `#!/bin/sh
 cd "$(dirname "$0")" || exit 1
 case $1 in
@@ -100,7 +100,9 @@ func TestAnsibleHidesTokenOfInvalidFile(t *testing.T) {
 	t.Parallel()
 	_, output := runOnPair(t, oldToken+" typo",
 		"hosts: n1, tasks: [{include_role: {name: quorate, tasks_from: restart_problem}}]")
-	if !strings.Contains(output, "censored") || strings.Contains(output, oldToken) {
-		t.Errorf("the role did not validate the file, or showed its witness token:\n%s", output)
+	if strings.Contains(output, oldToken) {
+		t.Errorf("the role showed the witness token:\n%s", output)
+	} else if !strings.Contains(output, "censored") {
+		t.Errorf("the role did not validate the file:\n%s", output)
 	}
 }

@@ -66,15 +66,13 @@ func copyPlaybook(t *testing.T, dir string) (playbook string) {
 		switch filepath.Base(file) {
 		case "install.yml":
 			text = "- " + logTask("install")
-		case "ready.yml", "apply.yml":
+		case "ready.yml", "apply.yml", "witness.yml":
 			text = "[]\n"
 		case "main.yml":
 			text = start.ReplaceAllLiteralString(text, logTask("start"))
-			fallthrough
-		case "rolling.yml":
-			if strings.Contains(text, "systemd") {
-				t.Fatalf("the copy of %s would still restart a service of this machine", file)
-			}
+		}
+		if strings.Contains(text, "systemd") {
+			t.Fatalf("the copy of %s would still restart a service of this machine", file)
 		}
 		must.Do(t, os.WriteFile(file, []byte(text), 0o644))
 	}
