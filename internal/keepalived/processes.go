@@ -7,8 +7,8 @@ import (
 	"github.com/quorate/quorate/internal/keepalived/grammar"
 )
 
-// loadProcess reads the name that a vrrp_track_process looks for. It only reports the arguments, because
-// a search for them would fail on every node if the program rewrites its command line, as Redis does.
+// loadProcess reads the name that a vrrp_track_process looks for. It only reports the arguments:
+// a search for them fails on every node if the program rewrites its command line, as Redis does.
 func (t *tracker) loadProcess(n *node) {
 	var process *statement
 	for _, s := range t.lines {

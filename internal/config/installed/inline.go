@@ -45,8 +45,8 @@ var scriptReaders = []string{"at", "su", "runuser", "ssh", "sh", "bash", "ksh", 
 // messageReaders are the commands that only print or send their input.
 var messageReaders = append([]string{":", "cat", "mail", "mailx", "sendmail", "curl"}, messagePrinters...)
 
-// mayRunInput reports whether c may run its input as a script. Many commands can start a shell, so that
-// holds unless c is known to treat it as a message.
+// mayRunInput reports whether c may run its input as a script. Many commands can start a shell, so
+// that holds unless c is known to treat it as a message.
 func mayRunInput(c command) bool {
 	i := slices.IndexFunc(c, func(word string) bool { return !isAssignment(word) && word != "sudo" })
 	return i < 0 || !slices.Contains(messageReaders, path.Base(c[i]))

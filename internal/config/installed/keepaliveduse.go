@@ -8,8 +8,9 @@ import (
 // This file finds the commands that control or test keepalived.
 
 // processTools are the programs that take the name of a service or process, or list such names.
+// "service" is common in prose, so only serviceCall and its option --status-all stand for it.
 var processTools = []string{
-	"systemctl", "service", "rc-service", "supervisorctl", "killall", "pkill", "pidof", "pgrep", "ps",
+	"systemctl", "--status-all", "rc-service", "supervisorctl", "killall", "pkill", "pidof", "pgrep", "ps",
 }
 
 // checkKeepalived reports whether s controls or tests keepalived, and warns if that no longer has the
@@ -48,7 +49,7 @@ func usesKeepalived(p *pipeline) bool {
 		}
 		hasList = hasList || isTool
 		namesKeepalived := slices.ContainsFunc(strings.FieldsFunc(strings.Join(args, " "), isPatternSyntax), isKeepalived)
-		if service, _ := c.serviceCall(); namesKeepalived || service == "keepalived" || c.has("keepalived.pid") {
+		if service, _ := c.serviceCall(); namesKeepalived || isKeepalived(service) || c.has("keepalived.pid") {
 			return true
 		}
 	}

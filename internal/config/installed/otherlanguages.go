@@ -5,40 +5,39 @@ import (
 	"strings"
 )
 
-// This file finds the shell commands in Python, Perl, Ruby and PHP, one line at a time.
+// This file finds the shell commands in Python, Perl, Ruby and PHP, one line at a time. A command
+// may be concatenated from strings, or be a list, so it is taken from the words of the whole line.
+
+// messageCall matches the functions that print or log their argument.
+const messageCall = `\b(?:print(?: STDERR)?|puts|warn|die|std(?:out|err)\.write|syslog|log(?:ger|ging)?(?:\.\w+)?)`
 
 var (
-	// stringLiteral matches a string that is on one line, which is in one of its groups. It also matches
-	// what must be skipped: a comment, the key of a dictionary, and "trap", which a list cannot run.
-	stringLiteral = regexp.MustCompile(`\s#.*|["']\w+["']\s*(?::|=>)|["']trap["']|` +
-		`"([^"]*)"|'([^']*)'|\x60([^\x60]*)\x60|(?:\bqx|%x)(?:\(([^)]*)|\{([^}]*))`)
-	// commentOrMessage matches a line that is a comment or prints a message.
-	commentOrMessage = regexp.MustCompile(`^\s*(?:#|//|(?:print|puts|echo|warn|die|raise|log|syslog)\w*\b)`)
-	tripleQuote      = regexp.MustCompile(`"""|'''`)
+	// beforeComment matches a line with a comment. Its group holds the code.
+	beforeComment = regexp.MustCompile(`^((?:"[^"]*"|'[^']*'|\$#|[^"'#])*)#.*|^\s*//.*`)
+	// notCommand matches text that has the words of a command without being one.
+	notCommand = regexp.MustCompile(strings.Join([]string{
+		messageCall + `[ (]+f?(?:"[^"]*"|'[^']*')`, // a message
+		`["']\w+["']\s*(?::|=>)`,                   // the key of a dictionary
+		`\w+,`,                                     // a variable in a list
+		`["']trap["']`,                             // a builtin, which needs a shell
+		`(?:[^\[]|\w\[)["']service["']`,            // a label, unless it starts a list
+	}, "|"))
+	commandSeparator = regexp.MustCompile(`;|&&|\|\|`)
+	// punctuation matches what is neither a word of a command nor a pipe.
+	punctuation = regexp.MustCompile(`\s\.\s|[^\w$%./:=@|-]`)
 )
 
-// commandLinesIn returns the texts in code that may be command lines. These are the strings of each
-// line, and the line itself, which may be a part of a longer string.
+// commandLinesIn converts code to shell. Each command starts with ":", so that no word is a keyword.
 func commandLinesIn(code string) (texts []string) {
 	for line := range strings.Lines(code) {
-		if commentOrMessage.MatchString(line) {
-			continue
-		}
-		for _, part := range tripleQuote.Split(line, -1) {
-			texts = append(texts, part, stringsIn(part))
+		line = notCommand.ReplaceAllString(beforeComment.ReplaceAllString(line, "$1"), " ")
+		for _, part := range commandSeparator.Split(line, -1) {
+			text := ": " + strings.ReplaceAll(punctuation.ReplaceAllString(part, " "), "|", "| : ")
+			if trailingAmpersand.MatchString(part) {
+				text += " &\n"
+			}
+			texts = append(texts, text)
 		}
 	}
 	return texts
-}
-
-// stringsIn returns the strings of a line as one command line. That covers both
-// system("service app stop") and run(["service", "app", "stop"]).
-func stringsIn(line string) string {
-	var words []string
-	for _, match := range stringLiteral.FindAllStringSubmatch(line, -1) {
-		if text := strings.Join(match[1:], ""); text != "" {
-			words = append(words, text)
-		}
-	}
-	return strings.Join(words, " ")
 }

@@ -129,13 +129,24 @@ func TestReviewCheckScript(t *testing.T) {
 func TestReviewInterpreters(t *testing.T) {
 	const stops = "fails over by stopping keepalived"
 	for text, want := range map[string]string{
-		"#!/usr/bin/python3\nos.system('''\nsleep 1\npkill \"keepalived\"\n''')": "(line 4) " + stops,
-		"#!/usr/bin/python3\nos.system('''pkill keepalived\n''')":                "(line 2) " + stops,
-		"#!/usr/bin/python3 # not sh\nos.system('pkill keepalived')":             stops,
-		"#!/usr/bin/perl\nmy $out = qx(pkill keepalived);":                       stops,
-		"#!/usr/bin/ruby\nout = `pkill keepalived`":                              stops,
-		"#!/bin/bash;\nif ! pidof nginx; then pkill keepalived\nfi":              stops,
-		"#!/bin/bash#check\npidof nginx\nexit 0":                                 "(line 3) always exits",
+		"#!/usr/bin/python3\nos.system('''\nsleep 1\npkill \"keepalived\"\n''')":    "(line 4) " + stops,
+		"#!/usr/bin/python3\nos.system('''pkill keepalived\n''')":                   "(line 2) " + stops,
+		"#!/usr/bin/python3 # not sh\nos.system('pkill keepalived')":                stops,
+		"#!/usr/bin/perl\nmy $out = qx(pkill keepalived);":                          stops,
+		"#!/usr/bin/ruby\nout = `pkill keepalived`":                                 stops,
+		"#!/usr/bin/perl\nsystem qw(pkill keepalived);":                             stops,
+		"#!/usr/bin/perl\nprint 'down'; system('pkill keepalived');":                stops,
+		"#!/usr/bin/python3\nprint(os.popen('pkill keepalived').read())":            stops,
+		"#!/usr/bin/python3\nos.system('echo #1 >' + LOG + '; pkill keepalived &&'": stops,
+		"#!/usr/bin/python3\nif down: call(['service', 'keepalived', 'stop'])":      stops,
+		"#!/usr/bin/python3\nlogging.info('run pkill keepalived')":                  "",
+		"#!/usr/bin/python3\ndata['service'] = 'keepalived'":                        "",
+		"#!/usr/bin/python3\nf('service', 'keepalived'); f(service, 'keepalived')":  "",
+		"#!/usr/bin/python3\nalert('the service has failed (keepalived)')":          "",
+		"#!/bin/sh\nservice --status-all | grep keepalived":                         "tests keepalived",
+		"#!/usr/bin/python3\nprefix = 'service keepalived '":                        "tests keepalived",
+		"#!/bin/bash;\nif ! pidof nginx; then pkill keepalived\nfi":                 stops,
+		"#!/bin/bash#check\npidof nginx\nexit 0":                                    "(line 3) always exits",
 	} {
 		root := fstest.MapFS{"opt/c": {Data: []byte(text + "\n")}}
 		wantProblem(t, text, Host{Root: root}.Review(commandCheck("", "/opt/c")), want)

@@ -30,6 +30,7 @@ func TestSearchIdioms(t *testing.T) {
 		"python3 <<EOF\nos.system(\"\"\"\napp &\n\"\"\")\nEOF": "background",
 		`python3 -c 'run(["trap", "x", "TERM"])'`:              "",
 		`python3 -c 'get("http://x/?a=1&" + q)'`:               "",
+		`perl -e 'system("/etc/init.d/" . $name . " start")'`:  "service",
 		"trap 'exit 0' HUP":                                    "",
 		"logger 'run nohup app &'":                             "",
 		"echo 'the service did not start'":                     "",

@@ -42,10 +42,12 @@ func (c command) has(names ...string) bool {
 	return ok
 }
 
-// serviceCall returns the service and the verb if c calls an init script, directly or with service.
+// serviceCall returns the service and the verb, if any, with which c calls an init script, directly
+// or with service.
 func (c command) serviceCall() (service, verb string) {
-	if args, _ := c.argsOf("service"); len(args) >= 2 {
-		return args[0], args[1]
+	// The directory is a word of its own in Python's "/etc/init.d/" + name.
+	if args, _ := c.argsOf("service", "init.d"); len(args) > 0 {
+		return args[0], strings.Join(args[1:min(len(args), 2)], "")
 	}
 	i := slices.IndexFunc(c, func(word string) bool { return strings.Contains(word, "/init.d/") && !isAssignment(word) })
 	if i >= 0 {
@@ -75,8 +77,8 @@ type pipeline struct {
 	background bool
 	inputs     []string // the files that it reads with <
 	documents  []string // its here-documents
-	// receivers are the commands that may get the text of a here-document. A compound command or a
-	// file is nil.
+	// receivers are the commands that may get the text of a here-document. An unknown one is nil: a
+	// compound command, or whatever later reads a file that the text is written to.
 	receivers []command
 }
 
