@@ -48,8 +48,12 @@ func usesKeepalived(p *pipeline) bool {
 			args = filter
 		}
 		hasList = hasList || isTool
+		service, _ := c.serviceCall()
+		if service == "in" { // for service in nginx keepalived
+			args = c
+		}
 		namesKeepalived := slices.ContainsFunc(strings.FieldsFunc(strings.Join(args, " "), isPatternSyntax), isKeepalived)
-		if service, _ := c.serviceCall(); namesKeepalived || isKeepalived(service) || c.has("keepalived.pid") {
+		if namesKeepalived || isKeepalived(service) || c.has("keepalived.pid") {
 			return true
 		}
 	}

@@ -145,6 +145,8 @@ func TestReviewInterpreters(t *testing.T) {
 		"#!/usr/bin/python3\nalert('the service has failed (keepalived)')":          "",
 		"#!/bin/sh\nservice --status-all | grep keepalived":                         "tests keepalived",
 		"#!/usr/bin/python3\nprefix = 'service keepalived '":                        "tests keepalived",
+		"#!/usr/bin/python3\nfor service in ['nginx', 'keepalived']:":               "tests keepalived",
+		"#!/bin/sh\nfor service in nginx keepalived; do pidof $service; done":       "tests keepalived",
 		"#!/bin/bash;\nif ! pidof nginx; then pkill keepalived\nfi":                 stops,
 		"#!/bin/bash#check\npidof nginx\nexit 0":                                    "(line 3) always exits",
 	} {

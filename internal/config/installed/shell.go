@@ -169,6 +169,11 @@ func (r *shellReader) readStatement(stmt *syntax.Stmt, p *pipeline) {
 	} else if len(p.documents) > earlierDocuments { // its own, or that of eval "$(cat <<EOF)"
 		p.receivers = append(p.receivers, c)
 	}
+	if loop, ok := stmt.Cmd.(*syntax.ForClause); ok {
+		if list, ok := loop.Loop.(*syntax.WordIter); ok {
+			c = append(command{"for", list.Name.Value, "in"}, slicesx.Map(list.Items, r.text)...)
+		}
+	}
 	if len(c) > 0 {
 		p.commands = append(p.commands, c)
 	}
