@@ -8,9 +8,8 @@ import (
 // This file finds the commands that control or test keepalived.
 
 // processTools are the programs that take the name of a service or process, or list such names.
-// "service" is common in prose, so only serviceCall and its option --status-all stand for it.
 var processTools = []string{
-	"systemctl", "--status-all", "rc-service", "supervisorctl", "killall", "pkill", "pidof", "pgrep", "ps",
+	"systemctl", "service", "rc-service", "supervisorctl", "killall", "pkill", "pidof", "pgrep", "ps",
 }
 
 // checkKeepalived reports whether s controls or tests keepalived, and warns if that no longer has the
@@ -48,12 +47,8 @@ func usesKeepalived(p *pipeline) bool {
 			args = filter
 		}
 		hasList = hasList || isTool
-		service, _ := c.serviceCall()
-		if service == "in" { // for service in nginx keepalived
-			args = c
-		}
 		namesKeepalived := slices.ContainsFunc(strings.FieldsFunc(strings.Join(args, " "), isPatternSyntax), isKeepalived)
-		if namesKeepalived || isKeepalived(service) || c.has("keepalived.pid") {
+		if namesKeepalived || slices.ContainsFunc(c.serviceArgs(), isKeepalivedScript) || c.has("keepalived.pid") {
 			return true
 		}
 	}
@@ -74,10 +69,15 @@ func isKeepalived(processOrUnit string) bool {
 	return processOrUnit == "keepalived" || processOrUnit == "keepalived.service"
 }
 
+// isKeepalivedScript reports whether word is the name or the path of keepalived's init script.
+func isKeepalivedScript(word string) bool {
+	return word == "keepalived" || strings.HasSuffix(word, "/init.d/keepalived")
+}
+
 // stopsProcess reports whether c stops a service or process. Signal 0 only tests for one.
 func stopsProcess(c command) bool {
 	if args, ok := c.argsOf("kill", "killall", "pkill"); ok {
 		return !slices.Contains(args, "-0") && !strings.Contains(strings.Join(args, " "), "-s 0 ")
 	}
-	return c.has("stop", "--stop", "restart", "try-restart", "reload-or-restart", "try-reload-or-restart")
+	return c.has("stop", "--stop", "restart", "--full-restart", "try-restart", "reload-or-restart", "try-reload-or-restart")
 }

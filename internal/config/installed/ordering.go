@@ -66,8 +66,8 @@ func (r *reviewer) checkOrdering(s source, after []string) {
 // for an ordered job.
 func awaitedUnits(p *pipeline, verbs []string) (names []string) {
 	for _, c := range p.commands {
-		if service, verb := c.serviceCall(); slices.Contains(verbs, verb) { // these call systemctl
-			names = append(names, service)
+		if args := c.serviceArgs(); len(args) > 1 && slices.Contains(verbs, args[1]) { // these call systemctl
+			names = append(names, args[0])
 		}
 		args, _ := c.argsOf("systemctl")
 		verb := slices.IndexFunc(args, func(arg string) bool { return slices.Contains(verbs, arg) })

@@ -26,9 +26,8 @@ var (
 	StartsService Idiom = func(p *pipeline) bool {
 		return slices.ContainsFunc(p.commands, func(c command) bool {
 			args, _ := c.argsOf("systemctl", "rc-service")
-			_, verb := c.serviceCall()
 			isStart := func(arg string) bool { return arg == "start" || strings.HasSuffix(arg, "restart") }
-			return isStart(verb) || slices.ContainsFunc(args, isStart)
+			return slices.ContainsFunc(args, isStart) || slices.ContainsFunc(c.serviceArgs(), isStart)
 		})
 	}
 	// TrapsTermination is a command that installs a handler which SIGTERM would run.

@@ -42,20 +42,17 @@ func (c command) has(names ...string) bool {
 	return ok
 }
 
-// serviceCall returns the service and the verb, if any, with which c calls an init script, directly
-// or with service.
-func (c command) serviceCall() (service, verb string) {
-	// The directory is a word of its own in Python's "/etc/init.d/" + name.
-	if args, _ := c.argsOf("service", "init.d"); len(args) > 0 {
-		return args[0], strings.Join(args[1:min(len(args), 2)], "")
+// serviceArgs returns the service and the words after it if c names an init script, directly or
+// with service.
+func (c command) serviceArgs() []string {
+	if args, ok := c.argsOf("service"); ok {
+		return args
 	}
 	i := slices.IndexFunc(c, func(word string) bool { return strings.Contains(word, "/init.d/") && !isAssignment(word) })
-	if i >= 0 {
-		if args, _ := c.argsOf(path.Base(c[i])); len(args) > 0 {
-			return path.Base(c[i]), args[0]
-		}
+	if i < 0 || !c.has(path.Base(c[i])) { // absent, or in a message
+		return nil
 	}
-	return "", ""
+	return append([]string{path.Base(c[i])}, c[i+1:]...)
 }
 
 // hasOptionLetter reports whether word is a group of short options, such as -eu, with one of letters.
@@ -170,9 +167,7 @@ func (r *shellReader) readStatement(stmt *syntax.Stmt, p *pipeline) {
 		p.receivers = append(p.receivers, c)
 	}
 	if loop, ok := stmt.Cmd.(*syntax.ForClause); ok {
-		if list, ok := loop.Loop.(*syntax.WordIter); ok {
-			c = append(command{"for", list.Name.Value, "in"}, slicesx.Map(list.Items, r.text)...)
-		}
+		c = r.loopHeader(loop)
 	}
 	if len(c) > 0 {
 		p.commands = append(p.commands, c)
@@ -205,6 +200,18 @@ func (r *shellReader) command(stmt *syntax.Stmt) (c command) {
 		})
 	}
 	return c
+}
+
+// loopHeader returns the start of a for loop as a command, followed by the assignments that it makes.
+// Its list may name services or scripts, or hold whole commands.
+func (r *shellReader) loopHeader(loop *syntax.ForClause) command {
+	list, ok := loop.Loop.(*syntax.WordIter)
+	if !ok {
+		return nil
+	}
+	name, items := list.Name.Value, slicesx.Map(list.Items, r.text)
+	assignments := slicesx.Map(items, func(item string) string { return name + "=" + item })
+	return slices.Concat(command{"for", name, "in"}, items, assignments)
 }
 
 // assignments returns each assignment as one word, with spaces between the elements of an array.
