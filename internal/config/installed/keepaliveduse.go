@@ -9,7 +9,7 @@ import (
 
 // processTools are the programs that take the name of a service or process, or list such names.
 var processTools = []string{
-	"systemctl", "service", "rc-service", "supervisorctl", "killall", "pkill", "pidof", "pgrep", "ps",
+	"systemctl", "rc-service", "supervisorctl", "killall", "pkill", "pidof", "pgrep", "ps",
 }
 
 // checkKeepalived reports whether s controls or tests keepalived, and warns if that no longer has the
@@ -46,9 +46,9 @@ func usesKeepalived(p *pipeline) bool {
 		if filter, ok := c.argsOf("grep", "egrep", "fgrep", "awk"); ok && hasList && !invertsMatch(c) {
 			args = filter
 		}
-		hasList = hasList || isTool
+		hasList = hasList || isTool || c.has("service")
 		namesKeepalived := slices.ContainsFunc(strings.FieldsFunc(strings.Join(args, " "), isPatternSyntax), isKeepalived)
-		if namesKeepalived || slices.ContainsFunc(c.serviceArgs(), isKeepalivedScript) || c.has("keepalived.pid") {
+		if namesKeepalived || callsInitScript(c) || c.has("keepalived.pid") {
 			return true
 		}
 	}
@@ -69,9 +69,19 @@ func isKeepalived(processOrUnit string) bool {
 	return processOrUnit == "keepalived" || processOrUnit == "keepalived.service"
 }
 
-// isKeepalivedScript reports whether word is the name or the path of keepalived's init script.
-func isKeepalivedScript(word string) bool {
-	return word == "keepalived" || strings.HasSuffix(word, "/init.d/keepalived")
+// callsInitScript reports whether c names keepalived's init script, directly or with service. That word
+// is common in prose, so the name must follow at once, except in the list of a loop.
+func callsInitScript(c command) bool {
+	_, names := splitOptions(c.serviceArgs())
+	if slices.Index(names, "=") == 0 { // service = "keepalived"
+		names = names[1:]
+	}
+	if len(names) > 0 && !c.isLoop() {
+		names = names[:1]
+	}
+	return slices.ContainsFunc(names, func(name string) bool {
+		return isKeepalived(name) || strings.HasSuffix(name, "/init.d/keepalived")
+	})
 }
 
 // stopsProcess reports whether c stops a service or process. Signal 0 only tests for one.

@@ -9,20 +9,20 @@ import (
 // may be concatenated from strings, or be a list, so it is taken from the words of the whole line.
 
 // messageCall matches the usual functions that print or log their argument.
-const messageCall = `\b(?:print|puts|warn|die|syslog|log(?:ger|ging)?(?:\.\w+)?)`
+const messageCall = `\b(?:print(?: STDERR)?|stderr\.write|puts|warn|die|syslog|log(?:ger|ging)?(?:\.\w+)?)`
 
 var (
 	// beforeComment matches a line with a comment. Its group holds the code.
 	beforeComment = regexp.MustCompile(`^((?:"[^"]*"|'[^']*'|[^"'])*?)(?:^|\s)#.*|^\s*//.*`)
-	// notCommand matches text whose words could be mistaken for those of a command.
-	notCommand = regexp.MustCompile(strings.Join([]string{
-		messageCall + `[ (]+f?(?:"[^"]*"|'[^']*')`,         // a message
-		`(?:keepalived)?\\n`,                               // the end of a sentence
-		`\w+,|[(\[{]\w+[)\]}]`,                             // a variable
-		`["']\w+["']\s*(?::|=>)`,                           // the key of a dictionary
-		`["']service["'].*["']keepalived[^"']*["']\s*[^,]`, // a label and its value
-		`["']trap["']`,                                     // a builtin, which needs a shell
-		`\b(?:echo|printf|logger)\s`,                       // these may print the output of a command
+	// misleading matches text whose words would be misread in a command.
+	misleading = regexp.MustCompile(strings.Join([]string{
+		messageCall + `[ (]+f?(?:"[^"]*"|'[^']*')`,    // a message
+		`(?:keepalived)?\\n`,                          // a newline, which ends messages but not commands
+		`\w+,|[(\[{]\w+[)\]}]`,                        // a variable
+		`["']\w+["']\s*(?::|=>|\]\s*=)`,               // the key of a dictionary
+		`["']trap["']`,                                // a builtin, which a list cannot run
+		`\b(?:echo|printf|logger)[\s(]`,               // argsOf would stop here, and miss echo exec(...)
+		`["']service["'],\s*["']\w+["'],?\s*[^,"'\s]`, // a label and its value, because no verb follows
 	}, "|"))
 	commandSeparator = regexp.MustCompile(`;|&&|\|\|`)
 	// punctuation matches what is neither a word of a command nor a pipe.
@@ -33,7 +33,7 @@ var (
 func commandLinesIn(code string) (texts []string) {
 	for line := range strings.Lines(code) {
 		line = beforeComment.ReplaceAllString(line, "$1")
-		line = notCommand.ReplaceAllString(line, " ")
+		line = misleading.ReplaceAllString(line, " _ ")
 		for _, part := range commandSeparator.Split(line, -1) {
 			words := strings.TrimSpace(punctuation.ReplaceAllString(part, " "))
 			if words == "" {

@@ -154,6 +154,10 @@ func TestReviewInterpreters(t *testing.T) {
 		"#!/usr/bin/perl\nprint MAIL \"See systemctl status keepalived\\n\";":            "",
 		"#!/bin/sh\nfor c in 'sleep 1' 'pkill keepalived'; do $c; done":                  stops,
 		"#!/usr/bin/python3\nos.system('echo $(pidof keepalived) >/run/pid')":            "tests keepalived",
+		"#!/usr/bin/python3\np = {'type': 'service', 'name': 'keepalived', 'state': s}":  "",
+		"#!/usr/bin/python3\nsend('service', 'keepalived', state)":                       "",
+		"#!/usr/bin/python3\nsend('service down -> keepalived failover')":                "",
+		"#!/usr/bin/perl\nmy $service = 'keepalived';":                                   "tests keepalived",
 		"#!/bin/bash;\nif ! pidof nginx; then pkill keepalived\nfi":                      stops,
 		"#!/bin/bash#check\npidof nginx\nexit 0":                                         "(line 3) always exits",
 	} {

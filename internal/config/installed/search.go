@@ -26,7 +26,7 @@ var (
 	StartsService Idiom = func(p *pipeline) bool {
 		return slices.ContainsFunc(p.commands, func(c command) bool {
 			args, _ := c.argsOf("systemctl", "rc-service")
-			isStart := func(arg string) bool { return arg == "start" || strings.HasSuffix(arg, "restart") }
+			isStart := func(arg string) bool { return arg == "start" || arg == "restart" || strings.HasSuffix(arg, "-restart") }
 			return slices.ContainsFunc(args, isStart) || slices.ContainsFunc(c.serviceArgs(), isStart)
 		})
 	}

@@ -42,10 +42,16 @@ func (c command) has(names ...string) bool {
 	return ok
 }
 
+// isLoop reports whether c is the start of a for loop over a list.
+func (c command) isLoop() bool {
+	args, _ := c.argsOf("for")
+	return slices.Index(args, "in") == 1
+}
+
 // serviceArgs returns the service and the words after it if c names an init script, directly or
 // with service.
 func (c command) serviceArgs() []string {
-	if args, ok := c.argsOf("service"); ok {
+	if args, ok := c.argsOf("service", "init.d"); ok {
 		return args
 	}
 	i := slices.IndexFunc(c, func(word string) bool { return strings.Contains(word, "/init.d/") && !isAssignment(word) })
