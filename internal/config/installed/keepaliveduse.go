@@ -1,6 +1,7 @@
 package installed
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -69,18 +70,22 @@ func isKeepalived(processOrUnit string) bool {
 	return processOrUnit == "keepalived" || processOrUnit == "keepalived.service"
 }
 
-// callsInitScript reports whether c names keepalived's init script, directly or with service. That word
-// is common in prose, so the name must follow at once, except in the list of a loop.
+// loopStart matches the start of a loop over a list, in shell or another language.
+var loopStart = regexp.MustCompile(`\b(?:for \S+ in|for my|foreach) `)
+
+// callsInitScript reports whether c names keepalived's init script. The word "service" is common in
+// prose, so the name must follow it immediately, except in the list of a loop.
 func callsInitScript(c command) bool {
-	_, names := splitOptions(c.serviceArgs())
-	if slices.Index(names, "=") == 0 { // service = "keepalived"
-		names = names[1:]
-	}
-	if len(names) > 0 && !c.isLoop() {
-		names = names[:1]
-	}
-	return slices.ContainsFunc(names, func(name string) bool {
-		return isKeepalived(name) || strings.HasSuffix(name, "/init.d/keepalived")
+	isLoop := loopStart.MatchString(strings.Join(c, " "))
+	return slices.ContainsFunc(c.serviceCalls(), func(args []string) bool {
+		if isLoop {
+			return slices.ContainsFunc(args, isKeepalived)
+		}
+		_, names := splitOptions(args)
+		if len(names) > 0 && names[0] == "=" { // service = "keepalived"
+			names = names[1:]
+		}
+		return len(names) > 0 && isKeepalived(names[0])
 	})
 }
 

@@ -66,8 +66,10 @@ func (r *reviewer) checkOrdering(s source, after []string) {
 // for an ordered job.
 func awaitedUnits(p *pipeline, verbs []string) (names []string) {
 	for _, c := range p.commands {
-		if args := c.serviceArgs(); len(args) > 1 && slices.Contains(verbs, args[1]) { // these call systemctl
-			names = append(names, args[0])
+		for _, call := range c.serviceCalls() { // these call systemctl
+			if len(call) > 1 && slices.Contains(verbs, call[1]) {
+				names = append(names, call[0])
+			}
 		}
 		args, _ := c.argsOf("systemctl")
 		verb := slices.IndexFunc(args, func(arg string) bool { return slices.Contains(verbs, arg) })

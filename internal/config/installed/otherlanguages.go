@@ -14,15 +14,16 @@ const messageCall = `\b(?:print(?: STDERR)?|stderr\.write|puts|warn|die|syslog|l
 var (
 	// beforeComment matches a line with a comment. Its group holds the code.
 	beforeComment = regexp.MustCompile(`^((?:"[^"]*"|'[^']*'|[^"'])*?)(?:^|\s)#.*|^\s*//.*`)
-	// misleading matches text whose words would be misread in a command.
+	// misleading matches text whose words would be misread in a command. It is replaced by
+	// the word "_", so that its neighbors do not become adjacent.
 	misleading = regexp.MustCompile(strings.Join([]string{
-		messageCall + `[ (]+f?(?:"[^"]*"|'[^']*')`,    // a message
-		`(?:keepalived)?\\n`,                          // a newline, which ends messages but not commands
-		`\w+,|[(\[{]\w+[)\]}]`,                        // a variable
-		`["']\w+["']\s*(?::|=>|\]\s*=)`,               // the key of a dictionary
-		`["']trap["']`,                                // a builtin, which a list cannot run
-		`\b(?:echo|printf|logger)[\s(]`,               // argsOf would stop here, and miss echo exec(...)
-		`["']service["'],\s*["']\w+["'],?\s*[^,"'\s]`, // a label and its value, because no verb follows
+		messageCall + `[ (]+f?(?:"[^"]*"|'[^']*')`,           // a message
+		`(?:keepalived)?\\n`,                                 // a newline, which ends messages but not commands
+		`\w+,|[(\[{]\w+[)\]}]`,                               // a variable
+		`["']\w+["']\s*(?::|=>|\]\s*=)`,                      // the key of a dictionary
+		`["']trap["']`,                                       // an item of a list, which no shell runs
+		`\b(?:echo|printf|logger)[\s(]`,                      // argsOf would stop here, and miss echo exec(...)
+		`["']service["'],\s*["']keepalived["'],?\s*[^,"'\s]`, // a label and its value, because no verb follows
 	}, "|"))
 	commandSeparator = regexp.MustCompile(`;|&&|\|\|`)
 	// punctuation matches what is neither a word of a command nor a pipe.

@@ -26,8 +26,7 @@ var (
 	StartsService Idiom = func(p *pipeline) bool {
 		return slices.ContainsFunc(p.commands, func(c command) bool {
 			args, _ := c.argsOf("systemctl", "rc-service")
-			isStart := func(arg string) bool { return arg == "start" || arg == "restart" || strings.HasSuffix(arg, "-restart") }
-			return slices.ContainsFunc(args, isStart) || slices.ContainsFunc(c.serviceArgs(), isStart)
+			return slices.ContainsFunc(slices.Concat(append(c.serviceCalls(), args)...), isStartVerb)
 		})
 	}
 	// TrapsTermination is a command that installs a handler which SIGTERM would run.
@@ -38,6 +37,11 @@ var (
 		})
 	}
 )
+
+// isStartVerb reports whether word is start, restart, or a variant such as try-restart.
+func isStartVerb(word string) bool {
+	return word == "start" || word == "restart" || strings.HasSuffix(word, "-restart")
+}
 
 // Search returns the first line with the idiom in each command of doc, and in each script in root
 // that the commands name. It ignores the scripts of packages.

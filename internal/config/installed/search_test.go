@@ -33,6 +33,8 @@ func TestSearchIdioms(t *testing.T) {
 		`perl -e 'system("/etc/init.d/" . $name . " start")'`:     "service",
 		`python3 -c 'call(["sudo", "service", name, "restart"])'`: "service",
 		`python3 -c 'os.system("service {} start".format(name))'`: "service",
+		"systemctl try-restart app":                               "service",
+		"service app status --no_restart":                         "",
 		"trap 'exit 0' HUP":                                       "",
 		"logger 'run nohup app &'":                                "",
 		"echo 'the service did not start'":                        "",

@@ -42,23 +42,23 @@ func (c command) has(names ...string) bool {
 	return ok
 }
 
-// isLoop reports whether c is the start of a for loop over a list.
-func (c command) isLoop() bool {
-	args, _ := c.argsOf("for")
-	return slices.Index(args, "in") == 1
-}
-
-// serviceArgs returns the service and the words after it if c names an init script, directly or
-// with service.
-func (c command) serviceArgs() []string {
-	if args, ok := c.argsOf("service", "init.d"); ok {
-		return args
+// serviceCalls returns the name and the following words for each init script that c names, by its
+// path or with the service command. A line of another language can have several.
+func (c command) serviceCalls() (calls [][]string) {
+	const maxArgs = 32
+	for i, word := range c {
+		args := c[i+1 : min(len(c), i+1+maxArgs)]
+		switch name := path.Base(word); {
+		case isAssignment(word):
+		case name == "service" || name == "init.d": // as in "/etc/init.d/" + name
+			calls = append(calls, args)
+		case strings.Contains(word, "/init.d/"):
+			calls = append(calls, append([]string{name}, args...))
+		case slices.Contains(messagePrinters, name):
+			return calls
+		}
 	}
-	i := slices.IndexFunc(c, func(word string) bool { return strings.Contains(word, "/init.d/") && !isAssignment(word) })
-	if i < 0 || !c.has(path.Base(c[i])) { // absent, or in a message
-		return nil
-	}
-	return append([]string{path.Base(c[i])}, c[i+1:]...)
+	return calls
 }
 
 // hasOptionLetter reports whether word is a group of short options, such as -eu, with one of letters.
