@@ -70,8 +70,8 @@ func isKeepalived(processOrUnit string) bool {
 	return processOrUnit == "keepalived" || processOrUnit == "keepalived.service"
 }
 
-// loopStart matches the start of a loop over a list, in shell or another language.
-var loopStart = regexp.MustCompile(`\b(?:for \S+ in|for my|foreach) `)
+// loopStart matches the start of a loop over a list, in shell, Python or Perl.
+var loopStart = regexp.MustCompile(`\bfor(?:each)? (?:\S+ in|my|service|qw) `)
 
 // callsInitScript reports whether c names keepalived's init script. The word "service" is common in
 // prose, so the name must follow it immediately, except in the list of a loop.

@@ -20,8 +20,8 @@ var (
 		messageCall + `[ (]+f?(?:"[^"]*"|'[^']*')`,           // a message
 		`(?:keepalived)?\\n`,                                 // a newline, which ends messages but not commands
 		`\w+,|[(\[{]\w+[)\]}]`,                               // a variable
-		`["']\w+["']\s*(?::|=>|\]\s*=)`,                      // the key of a dictionary
-		`["']trap["']`,                                       // an item of a list, which no shell runs
+		`["']\w+["']\s*(?::|=>|\]\s*=)|\w+\s*=>`,             // the key of a dictionary
+		`["']trap["']`,                                       // on its own, it cannot be the shell's builtin
 		`\b(?:echo|printf|logger)[\s(]`,                      // argsOf would stop here, and miss echo exec(...)
 		`["']service["'],\s*["']keepalived["'],?\s*[^,"'\s]`, // a label and its value, because no verb follows
 	}, "|"))

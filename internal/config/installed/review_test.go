@@ -162,6 +162,10 @@ func TestReviewInterpreters(t *testing.T) {
 		"#!/usr/bin/perl\nforeach my $service (qw(app keepalived)) {":                              "tests keepalived",
 		"#!/usr/bin/perl\nprint STDERR 'run pkill keepalived';":                                    "",
 		"#!/usr/bin/python3\nsys.stderr.write('run pkill keepalived')":                             "",
+		"#!/usr/bin/perl\nsystem(\"service $_ stop\") for qw(app keepalived);":                     stops,
+		"#!/usr/bin/perl\nalert(service => 'keepalived', state => $s);":                            "",
+		"#!/usr/bin/php\nforeach ($all as $service) { error_log('keepalived check failed'); }":     "",
+		"#!/bin/sh\npidof app || echo pkill keepalived | at now":                                   stops,
 		"#!/bin/bash;\nif ! pidof nginx; then pkill keepalived\nfi":                                stops,
 		"#!/bin/bash#check\npidof nginx\nexit 0":                                                   "(line 3) always exits",
 	} {

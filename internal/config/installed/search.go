@@ -26,7 +26,8 @@ var (
 	StartsService Idiom = func(p *pipeline) bool {
 		return slices.ContainsFunc(p.commands, func(c command) bool {
 			args, _ := c.argsOf("systemctl", "rc-service")
-			return slices.ContainsFunc(slices.Concat(append(c.serviceCalls(), args)...), isStartVerb)
+			serviceArgs := slices.Concat(c.serviceCalls()...)
+			return slices.ContainsFunc(args, isStartVerb) || slices.ContainsFunc(serviceArgs, isStartVerb)
 		})
 	}
 	// TrapsTermination is a command that installs a handler which SIGTERM would run.

@@ -42,10 +42,10 @@ func (c command) has(names ...string) bool {
 	return ok
 }
 
-// serviceCalls returns the name and the following words for each init script that c names, by its
-// path or with the service command. A line of another language can have several.
+// serviceCalls returns the arguments of each service command in c. An init script counts as a
+// service command with that name. A line of another language can have several.
 func (c command) serviceCalls() (calls [][]string) {
-	const maxArgs = 32
+	const maxArgs = 32 // keeps the work on a long line linear
 	for i, word := range c {
 		args := c[i+1 : min(len(c), i+1+maxArgs)]
 		switch name := path.Base(word); {
