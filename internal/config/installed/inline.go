@@ -62,7 +62,8 @@ func (r *inlineReader) scriptsOf(p *pipeline) (scripts []string) {
 	readsScript := p.has(scriptReaders...)
 	for _, c := range p.commands {
 		if readsScript && (c[0] == "echo" || c[0] == "printf") {
-			scripts = append(scripts, c[len(c)-1], config.ShellQuote(c[1:])) // with and without quotes
+			// The script is the last argument, as in echo "a b", or all of them.
+			scripts = append(scripts, c[len(c)-1], config.ShellQuote(c[1:]))
 		}
 		scripts = append(scripts, r.scriptsIn(c)...)
 	}

@@ -1,7 +1,6 @@
 package installed
 
 import (
-	"regexp"
 	"slices"
 	"strings"
 )
@@ -70,15 +69,11 @@ func isKeepalived(processOrUnit string) bool {
 	return processOrUnit == "keepalived" || processOrUnit == "keepalived.service"
 }
 
-// loopStart matches the start of a loop over a list, in shell, Python or Perl.
-var loopStart = regexp.MustCompile(`\bfor(?:each)? (?:\S+ in|my|service|qw) `)
-
 // callsInitScript reports whether c names keepalived's init script. The word "service" is common in
 // prose, so the name must follow it immediately, except in the list of a loop.
 func callsInitScript(c command) bool {
-	isLoop := loopStart.MatchString(strings.Join(c, " "))
 	return slices.ContainsFunc(c.serviceCalls(), func(args []string) bool {
-		if isLoop {
+		if c[0] == "for" {
 			return slices.ContainsFunc(args, isKeepalived)
 		}
 		_, names := splitOptions(args)

@@ -21,16 +21,21 @@ var (
 		`(?:keepalived)?\\n`,                                 // a newline, which ends messages but not commands
 		`\w+,|[(\[{]\w+[)\]}]`,                               // a variable
 		`["']\w+["']\s*(?::|=>|\]\s*=)|\w+\s*=>`,             // the key of a dictionary
-		`["']trap["']`,                                       // on its own, it cannot be the shell's builtin
+		`["']trap["']`,                                       // the string "trap", which is not the shell's builtin
 		`\b(?:echo|printf|logger)[\s(]`,                      // argsOf would stop here, and miss echo exec(...)
 		`["']service["'],\s*["']keepalived["'],?\s*[^,"'\s]`, // a label and its value, because no verb follows
 	}, "|"))
+	// loopKeyword matches for or foreach outside of strings, and phpLoop a loop whose list comes first.
+	loopKeyword = regexp.MustCompile(`^(?:"[^"]*"|'[^']*'|[^"'])*\bfor(?:each)?\b`)
+	phpLoop     = regexp.MustCompile(` as \$`)
+
 	commandSeparator = regexp.MustCompile(`;|&&|\|\|`)
-	// punctuation matches what is neither a word of a command nor a pipe.
+	// punctuation matches the characters that belong to neither a word nor a pipe.
 	punctuation = regexp.MustCompile(`[^\w!?%./:=@|-]`)
 )
 
-// commandLinesIn converts code to shell commands. Each starts with ":", so no word is a keyword.
+// commandLinesIn converts code to shell commands. Each gets a first word, so that none of its own is
+// taken for a keyword: "for" if it has a loop, as in loopHeader, and otherwise ":".
 func commandLinesIn(code string) (texts []string) {
 	for line := range strings.Lines(code) {
 		line = beforeComment.ReplaceAllString(line, "$1")
@@ -40,7 +45,11 @@ func commandLinesIn(code string) (texts []string) {
 			if words == "" {
 				continue
 			}
-			text := ": " + strings.ReplaceAll(words, "|", "| : ")
+			first := ": "
+			if loopKeyword.MatchString(part) && !phpLoop.MatchString(part) {
+				first = "'for' "
+			}
+			text := first + strings.ReplaceAll(words, "|", "| : ")
 			if trailingAmpersand.MatchString(part) {
 				text += " &\n"
 			}

@@ -166,6 +166,8 @@ func TestReviewInterpreters(t *testing.T) {
 		"#!/usr/bin/perl\nalert(service => 'keepalived', state => $s);":                            "",
 		"#!/usr/bin/php\nforeach ($all as $service) { error_log('keepalived check failed'); }":     "",
 		"#!/bin/sh\npidof app || echo pkill keepalived | at now":                                   stops,
+		"#!/usr/bin/perl\nsystem(\"service $_ stop\") foreach ('app', 'keepalived');":              stops,
+		"#!/usr/bin/perl\nalert(text => 'down for service app', from => 'keepalived');":            "",
 		"#!/bin/bash;\nif ! pidof nginx; then pkill keepalived\nfi":                                stops,
 		"#!/bin/bash#check\npidof nginx\nexit 0":                                                   "(line 3) always exits",
 	} {
