@@ -13,7 +13,7 @@ const messageCall = `\b(?:print(?: STDERR)?|stderr\.write|puts|warn|die|syslog|l
 
 var (
 	// beforeComment matches a line with a comment. Its group holds the code.
-	beforeComment = regexp.MustCompile(`^((?:"[^"]*"|'[^']*'|[^"'])*?)(?:^|\s)#.*|^\s*//.*`)
+	beforeComment = regexp.MustCompile(`^((?:"[^"]*"|'[^']*'|[^"'])*?)(?:^|\s)#.*|^\s*/[/*].*`)
 	// misleading matches text whose words would be misread in a command. It is replaced by
 	// the word "_", so that its neighbors do not become adjacent.
 	misleading = regexp.MustCompile(strings.Join([]string{
@@ -21,21 +21,23 @@ var (
 		`(?:keepalived)?\\n`,                                 // a newline, which ends messages but not commands
 		`\w+,|[(\[{]\w+[)\]}]`,                               // a variable
 		`["']\w+["']\s*(?::|=>|\]\s*=)|\w+\s*=>`,             // the key of a dictionary
-		`["']trap["']`,                                       // the string "trap", which is not the shell's builtin
+		`["']trap["']`,                                       // a string, and not the shell's builtin
 		`\b(?:echo|printf|logger)[\s(]`,                      // argsOf would stop here, and miss echo exec(...)
 		`["']service["'],\s*["']keepalived["'],?\s*[^,"'\s]`, // a label and its value, because no verb follows
 	}, "|"))
-	// loopKeyword matches for or foreach outside of strings, and phpLoop a loop whose list comes first.
-	loopKeyword = regexp.MustCompile(`^(?:"[^"]*"|'[^']*'|[^"'])*\bfor(?:each)?\b`)
-	phpLoop     = regexp.MustCompile(` as \$`)
+	// loopStart matches the for loop of shell and Python. Outside of strings, it matches Perl's too.
+	loopStart = regexp.MustCompile(`\bfor\s+(?:_\s+)*\w+\s+in\s|` +
+		`^(?:"[^"]*"|'[^']*'|[^"'])*\b(?:for(?:each)?\s*(?:my\b|qw\b|[($@"'])|map\s*\{)`)
+	// phpLoop matches a loop whose variable is followed by its body, and not by its list.
+	phpLoop = regexp.MustCompile(` as \$`)
 
 	commandSeparator = regexp.MustCompile(`;|&&|\|\|`)
 	// punctuation matches the characters that belong to neither a word nor a pipe.
 	punctuation = regexp.MustCompile(`[^\w!?%./:=@|-]`)
 )
 
-// commandLinesIn converts code to shell commands. Each gets a first word, so that none of its own is
-// taken for a keyword: "for" if it has a loop, as in loopHeader, and otherwise ":".
+// commandLinesIn converts code to shell commands. Each gets a first word, so that none of its own
+// is taken for a keyword: "for" if it has a loop, as in loopHeader, and otherwise ":".
 func commandLinesIn(code string) (texts []string) {
 	for line := range strings.Lines(code) {
 		line = beforeComment.ReplaceAllString(line, "$1")
@@ -46,8 +48,8 @@ func commandLinesIn(code string) (texts []string) {
 				continue
 			}
 			first := ": "
-			if loopKeyword.MatchString(part) && !phpLoop.MatchString(part) {
-				first = "'for' "
+			if loopStart.MatchString(part) && !phpLoop.MatchString(part) {
+				first = "'for' " // the quotes make it a plain word
 			}
 			text := first + strings.ReplaceAll(words, "|", "| : ")
 			if trailingAmpersand.MatchString(part) {

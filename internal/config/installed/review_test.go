@@ -168,6 +168,10 @@ func TestReviewInterpreters(t *testing.T) {
 		"#!/bin/sh\npidof app || echo pkill keepalived | at now":                                   stops,
 		"#!/usr/bin/perl\nsystem(\"service $_ stop\") foreach ('app', 'keepalived');":              stops,
 		"#!/usr/bin/perl\nalert(text => 'down for service app', from => 'keepalived');":            "",
+		"#!/usr/bin/python3\n'''\nCheck for the service on n1 (keepalived script)\n'''":            "",
+		"#!/usr/bin/python3\nos.system('for service in app keepalived; do pidof $service; done')":  "tests keepalived",
+		"#!/usr/bin/perl\nmap { system(\"service $_ stop\") } ('app', 'keepalived');":              stops,
+		"#!/usr/bin/php\n/* Checks the service (keepalived script) */":                             "",
 		"#!/bin/bash;\nif ! pidof nginx; then pkill keepalived\nfi":                                stops,
 		"#!/bin/bash#check\npidof nginx\nexit 0":                                                   "(line 3) always exits",
 	} {
