@@ -73,7 +73,7 @@ func isKeepalived(processOrUnit string) bool {
 // prose, so the name must follow it immediately, except in the list of a loop.
 func callsInitScript(c command) bool {
 	return slices.ContainsFunc(c.serviceCalls(), func(args []string) bool {
-		if c[0] == "for" { // see loopHeader
+		if c[0] == "for" { // the result of loopHeader
 			return slices.ContainsFunc(args, isKeepalived)
 		}
 		_, names := splitOptions(args)

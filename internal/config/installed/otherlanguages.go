@@ -13,7 +13,7 @@ const messageCall = `\b(?:print(?: STDERR)?|stderr\.write|puts|warn|die|syslog|l
 
 var (
 	// beforeComment matches a line with a comment. Its group holds the code.
-	beforeComment = regexp.MustCompile(`^((?:"[^"]*"|'[^']*'|[^"'])*?)(?:^|\s)#.*|^\s*/[/*].*`)
+	beforeComment = regexp.MustCompile(`^((?:"[^"]*"|'[^']*'|[^"'])*?)(?:^|\s)#.*|^\s*//.*`)
 	// misleading matches text whose words would be misread in a command. It is replaced by
 	// the word "_", so that its neighbors do not become adjacent.
 	misleading = regexp.MustCompile(strings.Join([]string{
@@ -21,14 +21,16 @@ var (
 		`(?:keepalived)?\\n`,                                 // a newline, which ends messages but not commands
 		`\w+,|[(\[{]\w+[)\]}]`,                               // a variable
 		`["']\w+["']\s*(?::|=>|\]\s*=)|\w+\s*=>`,             // the key of a dictionary
+		`\s\(keepalived\s`,                                   // a remark in parentheses
 		`["']trap["']`,                                       // a string, and not the shell's builtin
 		`\b(?:echo|printf|logger)[\s(]`,                      // argsOf would stop here, and miss echo exec(...)
 		`["']service["'],\s*["']keepalived["'],?\s*[^,"'\s]`, // a label and its value, because no verb follows
 	}, "|"))
-	// loopStart matches the for loop of shell and Python. Outside of strings, it matches Perl's too.
-	loopStart = regexp.MustCompile(`\bfor\s+(?:_\s+)*\w+\s+in\s|` +
+	// loopStart matches the for loop of shell and Python, in which "_" may have replaced variables.
+	// Outside of strings, it also matches Perl's for, foreach and map.
+	loopStart = regexp.MustCompile(`\bfor\s+(?:_\s+)*\w+\s+in\b|` +
 		`^(?:"[^"]*"|'[^']*'|[^"'])*\b(?:for(?:each)?\s*(?:my\b|qw\b|[($@"'])|map\s*\{)`)
-	// phpLoop matches a loop whose variable is followed by its body, and not by its list.
+	// phpLoop matches PHP's foreach, whose body would be taken for its list.
 	phpLoop = regexp.MustCompile(` as \$`)
 
 	commandSeparator = regexp.MustCompile(`;|&&|\|\|`)

@@ -172,6 +172,7 @@ func TestReviewInterpreters(t *testing.T) {
 		"#!/usr/bin/python3\nos.system('for service in app keepalived; do pidof $service; done')":  "tests keepalived",
 		"#!/usr/bin/perl\nmap { system(\"service $_ stop\") } ('app', 'keepalived');":              stops,
 		"#!/usr/bin/php\n/* Checks the service (keepalived script) */":                             "",
+		"#!/usr/bin/php\n/* fail over */ exec('pkill keepalived');":                                stops,
 		"#!/bin/bash;\nif ! pidof nginx; then pkill keepalived\nfi":                                stops,
 		"#!/bin/bash#check\npidof nginx\nexit 0":                                                   "(line 3) always exits",
 	} {
