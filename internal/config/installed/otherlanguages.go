@@ -21,7 +21,7 @@ var (
 		`(?:keepalived)?\\n`,                                 // a newline, which ends messages but not commands
 		`\w+,|[(\[{]\w+[)\]}]`,                               // a variable
 		`["']\w+["']\s*(?::|=>|\]\s*=)|\w+\s*=>`,             // the key of a dictionary
-		`\s\(keepalived\s`,                                   // a remark in parentheses
+		`\s\(keepalived\s|\bkeepalived's\b`,                  // a remark on keepalived
 		`["']trap["']`,                                       // a string, and not the shell's builtin
 		`\b(?:echo|printf|logger)[\s(]`,                      // argsOf would stop here, and miss echo exec(...)
 		`["']service["'],\s*["']keepalived["'],?\s*[^,"'\s]`, // a label and its value, because no verb follows

@@ -173,6 +173,7 @@ func TestReviewInterpreters(t *testing.T) {
 		"#!/usr/bin/perl\nmap { system(\"service $_ stop\") } ('app', 'keepalived');":              stops,
 		"#!/usr/bin/php\n/* Checks the service (keepalived script) */":                             "",
 		"#!/usr/bin/php\n/* fail over */ exec('pkill keepalived');":                                stops,
+		"#!/usr/bin/php\n/* Checks the service (keepalived's script) */":                           "",
 		"#!/bin/bash;\nif ! pidof nginx; then pkill keepalived\nfi":                                stops,
 		"#!/bin/bash#check\npidof nginx\nexit 0":                                                   "(line 3) always exits",
 	} {
