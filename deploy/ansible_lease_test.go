@@ -37,9 +37,7 @@ type ansibleHost struct {
 
 // configure runs configurePlaybook with dir in the place of /etc/quorate.
 func (h ansibleHost) configure(t *testing.T, dir string) (output string, err error) {
-	if _, err := exec.LookPath("ansible-playbook"); err != nil {
-		t.Skip("ansible-playbook is not installed (make needs)")
-	}
+	requireAnsible(t)
 	playbook := copyPlaybook(t, dir)
 	must.Do(t, os.WriteFile(playbook, []byte(configurePlaybook), 0o644))
 	const program = "#!/bin/sh\ncase $1 in status) echo \"$STATUS\" ;; keygen) echo new >\"$3\" ;; esac\n"

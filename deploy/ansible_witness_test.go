@@ -42,9 +42,7 @@ esac
 func runOnPair(t *testing.T, witness, play string) (dir, output string) {
 	t.Helper()
 	tier.Long(t)
-	if _, err := exec.LookPath("ansible-playbook"); err != nil {
-		t.Skip("ansible-playbook is not installed (make needs)")
-	}
+	requireAnsible(t)
 	dir = t.TempDir()
 	playbook := copyPlaybook(t, dir)
 	must.Do(t, os.WriteFile(playbook, []byte("- {gather_facts: false, "+play+"}\n"), 0o644))

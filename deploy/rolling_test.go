@@ -322,12 +322,17 @@ func TestRollingRestartResumes(t *testing.T) {
 	rollingFailure{wantOutput: "no other node can take db from n2"}.check(t, commands, output, err)
 }
 
-// runPlaybook runs a playbook for n1 on this machine. dir and env are the results of clusterSetup.start.
-func runPlaybook(t *testing.T, dir string, env []string, playbook string) (output string, err error) {
+func requireAnsible(t *testing.T) {
 	t.Helper()
 	if _, err := exec.LookPath("ansible-playbook"); err != nil {
 		t.Skip("ansible-playbook is not installed (make needs)")
 	}
+}
+
+// runPlaybook runs a playbook for n1 on this machine. dir and env are the results of clusterSetup.start.
+func runPlaybook(t *testing.T, dir string, env []string, playbook string) (output string, err error) {
+	t.Helper()
+	requireAnsible(t)
 	must.Do(t, os.WriteFile(filepath.Join(dir, "quorate"), []byte("#!/bin/sh\nexec \"$RUN\" n1 \"quorate $*\"\n"), 0o755))
 	must.Do(t, os.WriteFile(filepath.Join(dir, "hosts"), []byte("[quorate]\nn1\n"), 0o644))
 	c := exec.Command("ansible-playbook", "--inventory", filepath.Join(dir, "hosts"), "--connection", "local",
