@@ -70,10 +70,11 @@ func isKeepalived(processOrUnit string) bool {
 }
 
 // callsInitScript reports whether c names keepalived's init script. The word "service" is common in
-// prose, so the name must follow it immediately, except in the list of a loop.
+// prose, so the name must follow it immediately, unless a verb or a loop shows that this is code.
 func callsInitScript(c command) bool {
 	return slices.ContainsFunc(c.serviceCalls(), func(args []string) bool {
-		if c[0] == "for" { // the result of loopHeader
+		hasVerb := slices.ContainsFunc(args[:min(len(args), 3)], serviceVerb.MatchString) // OPTION NAME VERB
+		if hasVerb || c[0] == "for" {                                                     // see loopHeader
 			return slices.ContainsFunc(args, isKeepalived)
 		}
 		_, names := splitOptions(args)

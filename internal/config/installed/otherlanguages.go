@@ -17,21 +17,20 @@ var (
 	// misleading matches text whose words would be misread in a command. It is replaced by
 	// the word "_", so that its neighbors do not become adjacent.
 	misleading = regexp.MustCompile(strings.Join([]string{
-		messageCall + `[ (]+f?(?:"[^"]*"|'[^']*')`,           // a message
-		`(?:keepalived)?\\n`,                                 // a newline, which ends messages but not commands
-		`\w+,|[(\[{]\w+[)\]}]`,                               // a variable
-		`["']\w+["']\s*(?::|=>|\]\s*=)|\w+\s*=>`,             // the key of a dictionary
-		`\s\(keepalived\s|\bkeepalived's\b`,                  // a remark on keepalived
-		`["']trap["']`,                                       // a string, and not the shell's builtin
-		`\b(?:echo|printf|logger)[\s(]`,                      // argsOf would stop here, and miss echo exec(...)
-		`["']service["'],\s*["']keepalived["'],?\s*[^,"'\s]`, // a label and its value, because no verb follows
+		messageCall + `[ (]+f?(?:"[^"]*"|'[^']*')`,   // a message
+		`(?:keepalived)?\\n`,                         // a newline, which ends messages but not commands
+		`\w+,|[(\[{]\w+[)\]}]`,                       // a variable
+		`["']\w+["']\s*(?::|=>|\]\s*=)|\w+\s*=>`,     // the key of a dictionary
+		`\s\(keepalived\s|\bkeepalived(?:\\?'|’)s\b`, // a remark on keepalived
+		`["']trap["']`,                               // a string, and not the shell's builtin
+		`\b(?:echo|printf|logger)[\s(]`,              // argsOf would stop here, and miss echo exec(...)
 	}, "|"))
-	// loopStart matches the for loop of shell and Python, in which "_" may have replaced variables.
-	// Outside of strings, it also matches Perl's for, foreach and map.
-	loopStart = regexp.MustCompile(`\bfor\s+(?:_\s+)*\w+\s+in\b|` +
-		`^(?:"[^"]*"|'[^']*'|[^"'])*\b(?:for(?:each)?\s*(?:my\b|qw\b|[($@"'])|map\s*\{)`)
-	// phpLoop matches PHP's foreach, whose body would be taken for its list.
-	phpLoop = regexp.MustCompile(` as \$`)
+	// serviceString matches the string "service". It is a label, unless serviceList finds it in a
+	// list with a name and a verb.
+	serviceString = regexp.MustCompile(`["']service["']`)
+	serviceList   = regexp.MustCompile(`["']service["'],[^,:]+,[^,:]*["'](?:` + serviceVerbs + `)["']`)
+	// serviceLoop matches a loop over services, in which "_" may have replaced other variables.
+	serviceLoop = regexp.MustCompile(`\bfor(?:each)?\s+(?:my\s+|_\s+)*\$?service\s*(?:in\b|qw\b|\()`)
 
 	commandSeparator = regexp.MustCompile(`;|&&|\|\|`)
 	// punctuation matches the characters that belong to neither a word nor a pipe.
@@ -43,6 +42,9 @@ var (
 func commandLinesIn(code string) (texts []string) {
 	for line := range strings.Lines(code) {
 		line = beforeComment.ReplaceAllString(line, "$1")
+		if !serviceList.MatchString(line) {
+			line = serviceString.ReplaceAllString(line, `"_"`)
+		}
 		line = misleading.ReplaceAllString(line, " _ ")
 		for _, part := range commandSeparator.Split(line, -1) {
 			words := strings.TrimSpace(punctuation.ReplaceAllString(part, " "))
@@ -50,7 +52,7 @@ func commandLinesIn(code string) (texts []string) {
 				continue
 			}
 			first := ": "
-			if loopStart.MatchString(part) && !phpLoop.MatchString(part) {
+			if serviceLoop.MatchString(part) {
 				first = "'for' " // the quotes make it a plain word
 			}
 			text := first + strings.ReplaceAll(words, "|", "| : ")

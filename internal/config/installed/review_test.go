@@ -174,6 +174,13 @@ func TestReviewInterpreters(t *testing.T) {
 		"#!/usr/bin/php\n/* Checks the service (keepalived script) */":                             "",
 		"#!/usr/bin/php\n/* fail over */ exec('pkill keepalived');":                                stops,
 		"#!/usr/bin/php\n/* Checks the service (keepalived's script) */":                           "",
+		"#!/bin/sh\nservice $OPTS keepalived stop":                                                 stops,
+		"#!/usr/bin/python3\nos.system('service %s stop' % 'keepalived')":                          stops,
+		"#!/usr/bin/perl\nmap(system(\"service $_ stop\"), 'app', 'keepalived');":                  stops,
+		"#!/usr/bin/python3\ntags = ['service', 'keepalived', 'vrrp']":                             "",
+		"#!/usr/bin/python3\np = {'type': 'service', 'action': 'restart', 'by': 'keepalived'}":     "",
+		"#!/usr/bin/perl\nalert(text => 'service down', from => 'keepalived') for @admins;":        "",
+		"#!/usr/bin/php\n/* Checks the service (keepalived’s script) */":                           "",
 		"#!/bin/bash;\nif ! pidof nginx; then pkill keepalived\nfi":                                stops,
 		"#!/bin/bash#check\npidof nginx\nexit 0":                                                   "(line 3) always exits",
 	} {

@@ -35,6 +35,7 @@ func TestSearchIdioms(t *testing.T) {
 		`python3 -c 'os.system("service {} start".format(name))'`: "service",
 		"systemctl try-restart app":                               "service",
 		"service app status --no_restart":                         "",
+		"cd /etc/init.d && ./app start":                           "service",
 		"trap 'exit 0' HUP":                                       "",
 		"logger 'run nohup app &'":                                "",
 		"echo 'the service did not start'":                        "",

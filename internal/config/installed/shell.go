@@ -2,6 +2,7 @@ package installed
 
 import (
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -42,6 +43,11 @@ func (c command) has(names ...string) bool {
 	return ok
 }
 
+// serviceVerbs is a regular expression for the usual actions of an init script.
+const serviceVerbs = `start|stop|status|reload|restart|\w+-restart`
+
+var serviceVerb = regexp.MustCompile(`^(?:` + serviceVerbs + `)$`)
+
 // serviceCalls returns the arguments of each service command in c. An init script counts as a
 // service command with that name. A line of another language can have several.
 func (c command) serviceCalls() (calls [][]string) {
@@ -52,7 +58,8 @@ func (c command) serviceCalls() (calls [][]string) {
 		case isAssignment(word):
 		case name == "service" || name == "init.d": // as in "/etc/init.d/" + name
 			calls = append(calls, args)
-		case strings.Contains(word, "/init.d/"):
+		case strings.Contains(word, "/init.d/"),
+			strings.HasPrefix(word, "./") && len(args) > 0 && serviceVerb.MatchString(args[0]):
 			calls = append(calls, append([]string{name}, args...))
 		case slices.Contains(messagePrinters, name):
 			return calls
