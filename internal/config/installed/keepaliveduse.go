@@ -70,19 +70,26 @@ func isKeepalived(processOrUnit string) bool {
 }
 
 // callsInitScript reports whether c names keepalived's init script. The word "service" is common in
-// prose, so the name must follow it immediately, unless a verb or a loop shows that this is code.
+// prose, so the name must follow it immediately, unless a loop or a placeholder supplies it.
 func callsInitScript(c command) bool {
 	return slices.ContainsFunc(c.serviceCalls(), func(args []string) bool {
-		hasVerb := slices.ContainsFunc(args[:min(len(args), 3)], serviceVerb.MatchString) // OPTION NAME VERB
-		if hasVerb || c[0] == "for" {                                                     // see loopHeader
-			return slices.ContainsFunc(args, isKeepalived)
+		_, words := splitOptions(args)
+		if c[0] == "for" || hasPlaceholderName(words) { // see loopHeader
+			return slices.ContainsFunc(words, isKeepalived)
 		}
-		_, names := splitOptions(args)
-		if len(names) > 0 && names[0] == "=" { // service = "keepalived"
-			names = names[1:]
+		if len(words) > 0 && words[0] == "=" { // service = "keepalived"
+			words = words[1:]
 		}
-		return len(names) > 0 && isKeepalived(names[0])
+		return len(words) > 0 && isKeepalived(words[0])
 	})
+}
+
+// hasPlaceholderName reports whether the arguments of service start with a variable or a format,
+// and continue like a command, as in service %s stop.
+func hasPlaceholderName(args []string) bool {
+	isPlaceholder := func(word string) bool { return strings.IndexAny(word, "$%_") == 0 }
+	return len(args) > 1 && isPlaceholder(args[0]) &&
+		(isPlaceholder(args[1]) || isKeepalived(args[1]) || serviceVerb.MatchString(args[1]))
 }
 
 // stopsProcess reports whether c stops a service or process. Signal 0 only tests for one.

@@ -25,16 +25,17 @@ var (
 		`["']trap["']`,                               // a string, and not the shell's builtin
 		`\b(?:echo|printf|logger)[\s(]`,              // argsOf would stop here, and miss echo exec(...)
 	}, "|"))
-	// serviceString matches the string "service". It is a label, unless serviceList finds it in a
-	// list with a name and a verb.
+	// serviceString matches the string "service". Next to keepalived it is a label, unless
+	// serviceList finds it in a list with a name and a verb.
 	serviceString = regexp.MustCompile(`["']service["']`)
-	serviceList   = regexp.MustCompile(`["']service["'],[^,:]+,[^,:]*["'](?:` + serviceVerbs + `)["']`)
-	// serviceLoop matches a loop over services, in which "_" may have replaced other variables.
-	serviceLoop = regexp.MustCompile(`\bfor(?:each)?\s+(?:my\s+|_\s+)*\$?service\s*(?:in\b|qw\b|\()`)
+	serviceList   = regexp.MustCompile(`["']service["'],(?:[^,:(]|\([^)]*\))+[,+][^,:]*["'](?:` + serviceVerbs + `)["']`)
+	// serviceLoop matches a loop over services, in which "_" may have replaced other variables, and
+	// Perl's default loop variable.
+	serviceLoop = regexp.MustCompile(`\bfor(?:each)?\s+(?:my\s+|_\s+)*\$?service\s*(?:in\b|qw\b|\()|\bservice \$_`)
 
 	commandSeparator = regexp.MustCompile(`;|&&|\|\|`)
 	// punctuation matches the characters that belong to neither a word nor a pipe.
-	punctuation = regexp.MustCompile(`[^\w!?%./:=@|-]`)
+	punctuation = regexp.MustCompile(`[^\w$!?%./:=@|-]`)
 )
 
 // commandLinesIn converts code to shell commands. Each gets a first word, so that none of its own
@@ -42,12 +43,15 @@ var (
 func commandLinesIn(code string) (texts []string) {
 	for line := range strings.Lines(code) {
 		line = beforeComment.ReplaceAllString(line, "$1")
-		if !serviceList.MatchString(line) {
+		if serviceList.MatchString(line) {
+			line = strings.ReplaceAll(line, ",", " ") // keeps a variable as the name
+		} else if strings.Contains(line, "keepalived") {
 			line = serviceString.ReplaceAllString(line, `"_"`)
 		}
 		line = misleading.ReplaceAllString(line, " _ ")
 		for _, part := range commandSeparator.Split(line, -1) {
 			words := strings.TrimSpace(punctuation.ReplaceAllString(part, " "))
+			words = strings.ReplaceAll(words, "$service", "service") // so that Perl's variable reads like Python's
 			if words == "" {
 				continue
 			}

@@ -41,7 +41,7 @@ var (
 
 // isStartVerb reports whether word is start, restart, or a variant such as try-restart.
 func isStartVerb(word string) bool {
-	return word == "start" || word == "restart" || strings.HasSuffix(word, "-restart")
+	return word == "start" || word == "restart" || strings.HasSuffix(word, "-restart") && word != "--no-restart"
 }
 
 // Search returns the first line with the idiom in each command of doc, and in each script in root

@@ -44,7 +44,7 @@ func (c command) has(names ...string) bool {
 }
 
 // serviceVerbs is a regular expression for the usual actions of an init script.
-const serviceVerbs = `start|stop|status|reload|restart|\w+-restart`
+const serviceVerbs = `start|stop|status|reload|restart|try-restart|--full-restart`
 
 var serviceVerb = regexp.MustCompile(`^(?:` + serviceVerbs + `)$`)
 
