@@ -19,7 +19,7 @@ var (
 	misleading = regexp.MustCompile(strings.Join([]string{
 		messageCall + `[ (]+f?(?:"[^"]*"|'[^']*')`,   // a message
 		`(?:keepalived)?\\n`,                         // a newline, which ends messages but not commands
-		`\w+,|[(\[{]\w+[)\]}]`,                       // a variable
+		`\w+,|[(\[{]\w+[)\]}]|\{\}`,                  // a variable
 		`["']\w+["']\s*(?::|=>|\]\s*=)|\w+\s*=>`,     // the key of a dictionary
 		`\s\(keepalived\s|\bkeepalived(?:\\?'|’)s\b`, // a remark on keepalived
 		`["']trap["']`,                               // a string, and not the shell's builtin
@@ -29,13 +29,16 @@ var (
 	// serviceList finds it in a list with a name and a verb.
 	serviceString = regexp.MustCompile(`["']service["']`)
 	serviceList   = regexp.MustCompile(`["']service["'],(?:[^,:(]|\([^)]*\))+[,+][^,:]*["'](?:` + serviceVerbs + `)["']`)
+	// serviceVariable matches a variable in the place of a service's name. Any other variable stands
+	// for its own name, as in "$systemctl stop app".
+	serviceVariable = regexp.MustCompile(`\bservice \$\w+`)
 	// serviceLoop matches a loop over services, in which "_" may have replaced other variables, and
 	// Perl's default loop variable.
 	serviceLoop = regexp.MustCompile(`\bfor(?:each)?\s+(?:my\s+|_\s+)*\$?service\s*(?:in\b|qw\b|\()|\bservice \$_`)
 
 	commandSeparator = regexp.MustCompile(`;|&&|\|\|`)
 	// punctuation matches the characters that belong to neither a word nor a pipe.
-	punctuation = regexp.MustCompile(`[^\w$!?%./:=@|-]`)
+	punctuation = regexp.MustCompile(`[^\w!?%./:=@|-]`)
 )
 
 // commandLinesIn converts code to shell commands. Each gets a first word, so that none of its own
@@ -50,8 +53,8 @@ func commandLinesIn(code string) (texts []string) {
 		}
 		line = misleading.ReplaceAllString(line, " _ ")
 		for _, part := range commandSeparator.Split(line, -1) {
-			words := strings.TrimSpace(punctuation.ReplaceAllString(part, " "))
-			words = strings.ReplaceAll(words, "$service", "service") // so that Perl's variable reads like Python's
+			words := serviceVariable.ReplaceAllString(part, "service _")
+			words = strings.TrimSpace(punctuation.ReplaceAllString(words, " "))
 			if words == "" {
 				continue
 			}

@@ -186,6 +186,9 @@ func TestReviewInterpreters(t *testing.T) {
 		"#!/usr/bin/perl\nsystem(\"service $_ $verb\") for qw(app keepalived);":                        "tests keepalived",
 		"#!/bin/sh\n./alert stop keepalived":                                                           "",
 		"#!/usr/bin/perl\nsystem(\"service $opt keepalived stop\");":                                   stops,
+		"#!/usr/bin/perl\nsystem(\"$systemctl stop keepalived\");":                                     stops,
+		"#!/usr/bin/python3\nos.system('service {} stop'.format('keepalived'))":                        stops,
+		"#!/usr/bin/perl\nsystem('service', $s, 'restart') or syslog(1, 'keepalived notify failed');":  "",
 		"#!/bin/bash;\nif ! pidof nginx; then pkill keepalived\nfi":                                    stops,
 		"#!/bin/bash#check\npidof nginx\nexit 0":                                                       "(line 3) always exits",
 	} {
