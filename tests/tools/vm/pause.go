@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/tests/e2e/lab"
 )
 
@@ -62,13 +63,17 @@ type pauseResult struct {
 	// StaleReplies is the number of those replies. They include replies to queued requests.
 	StaleFor     time.Duration `json:"stale_ns"`
 	StaleReplies int           `json:"stale_replies"`
-	Survived     int           `json:"survived"` // of pausedStreams connections
+	// RepairedAfter is the time from the last of those replies to the new owner's next announcement.
+	RepairedAfter time.Duration `json:"repaired_after_ns"`
+	Survived      int           `json:"survived"` // of pausedStreams connections
 }
 
 func (r pauseResult) String() string {
 	return fmt.Sprintf("paused for %.1f s, VIP down for %.1f s; "+
-		"the old owner sent %d ARP replies in the %.2f s after it resumed; %d of %d connections survived",
-		r.Length.Seconds(), r.Outage.Seconds(), r.StaleReplies, r.StaleFor.Seconds(), r.Survived, pausedStreams)
+		"the old owner sent %d ARP replies in the %.2f s after it resumed; "+
+		"the new owner announced %.2f s later; %d of %d connections survived",
+		r.Length.Seconds(), r.Outage.Seconds(), r.StaleReplies, r.StaleFor.Seconds(),
+		r.RepairedAfter.Seconds(), r.Survived, pausedStreams)
 }
 
 // runPauses runs the selected pauses. Two owners are expected here, but for no longer than a lease.
@@ -88,6 +93,10 @@ func (r *report) runPauses(ctx context.Context, c *cluster, opt options) error {
 		if result.StaleFor > opt.lease+resumeSlack {
 			return fmt.Errorf("%s: the old owner answered for %s, which exceeds the lease of %s",
 				p.name, result.StaleFor, opt.lease)
+		}
+		if limit := config.DefaultRenew(opt.lease) + resumeSlack/2; result.RepairedAfter > limit {
+			return fmt.Errorf("%s: the new owner did not announce the VIP within %s of the old owner's last reply",
+				p.name, limit)
 		}
 	}
 	return nil
@@ -123,6 +132,9 @@ func (c *cluster) tryPause(ctx context.Context, p pause, lease time.Duration) (p
 		return result, err
 	}
 	result.StaleReplies, result.StaleFor = c.probe.repliesSince(owner.name, resumed)
+	if result.StaleReplies > 0 {
+		result.RepairedAfter = c.probe.timeToAnnouncement(owner.name, resumed.Add(result.StaleFor))
+	}
 	if p.cutOff {
 		if _, err := owner.run(ctx, unblockPeers); err != nil {
 			return result, err
@@ -223,4 +235,20 @@ func (m *machine) monitor(command string) error {
 		}
 	}
 	return nil
+}
+
+// timeToAnnouncement returns the time from an instant to the next announcement of a machine other than
+// the named one, or to now if there was none.
+func (p *probe) timeToAnnouncement(except string, since lab.Instant) time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	first := lab.Now()
+	for name, times := range p.announcements {
+		for _, at := range times {
+			if name != except && at >= since {
+				first = min(first, at)
+			}
+		}
+	}
+	return first.Sub(since)
 }

@@ -34,15 +34,18 @@ type probe struct {
 
 	mu    sync.Mutex
 	trace lab.Trace
-	err   error // first I/O error; if set, missing replies prove nothing
+	// announcements holds when each machine sent a gratuitous ARP for the VIP.
+	announcements map[string][]lab.Instant
+	err           error // first I/O error; if set, missing replies prove nothing
 }
 
 // startProbe starts probing from h. names maps MAC addresses to machine names.
 func startProbe(h *lab.Host, target netip.Addr, names map[lab.MAC]string) (*probe, error) {
 	p := &probe{
-		names: names,
-		done:  make(chan struct{}),
-		trace: lab.Trace{Observer: h.Name, Target: target, Period: probeInterval},
+		names:         names,
+		done:          make(chan struct{}),
+		announcements: map[string][]lab.Instant{},
+		trace:         lab.Trace{Observer: h.Name, Target: target, Period: probeInterval},
 	}
 	err := h.Do(func() error {
 		eth0, err := net.InterfaceByName("eth0")
@@ -113,6 +116,11 @@ func (p *probe) receiveLoop() {
 			return
 		}
 		at := lab.Now()
+		if mac, ok := parseAnnouncement(buf[:n], p.trace.Target); ok {
+			p.mu.Lock()
+			p.announcements[p.name(mac)] = append(p.announcements[p.name(mac)], at)
+			p.mu.Unlock()
+		}
 		mac, seq, ok := parseReply(buf[:n], p.trace.Target)
 		if !ok {
 			continue
@@ -163,13 +171,25 @@ func buildRequest(n int, target netip.Addr) ([]byte, error) {
 	}).MarshalBinary()
 }
 
+// parseClaim returns the ARP packet in a frame, if its sender claims the address target.
+func parseClaim(frame []byte, target netip.Addr) (a arp.Packet, ok bool) {
+	var f ethernet.Frame
+	ok = f.UnmarshalBinary(frame) == nil && a.UnmarshalBinary(f.Payload) == nil && a.SenderIP == target
+	return a, ok
+}
+
+// parseAnnouncement returns the sender of a gratuitous ARP for target. ok is false for any other frame.
+func parseAnnouncement(frame []byte, target netip.Addr) (mac lab.MAC, ok bool) {
+	a, ok := parseClaim(frame, target)
+	copy(mac[:], a.SenderHardwareAddr)
+	return mac, ok && a.TargetIP == target
+}
+
 // parseReply returns the sender of an ARP reply for target, and the number of the request that it
 // answers. ok is false for any other frame.
 func parseReply(frame []byte, target netip.Addr) (mac lab.MAC, seq int, ok bool) {
-	var f ethernet.Frame
-	var a arp.Packet
-	if f.UnmarshalBinary(frame) != nil || a.UnmarshalBinary(f.Payload) != nil || a.Operation != arp.OperationReply ||
-		a.SenderIP != target {
+	a, ok := parseClaim(frame, target)
+	if !ok || a.Operation != arp.OperationReply {
 		return mac, 0, false
 	}
 	to := a.TargetHardwareAddr

@@ -21,6 +21,8 @@ const (
 	// 15,000 frames a second. Switches handle broadcasts in software, and at higher rates they drop
 	// some, from any sender.
 	addressInterval = 200 * time.Microsecond
+	// FrameInterval is the average time allotted to one of those frames.
+	FrameInterval = addressInterval / 3
 	// sharedSlot is the period whose announcements are sent together when many are waiting. It is
 	// the time for one burst. Otherwise the event loop would wake up for each group.
 	sharedSlot = vipctl.AnnounceBurstSize * addressInterval
@@ -72,6 +74,8 @@ type Gratuitous struct {
 	opened    bool // the fence lets the VIPs' traffic through
 	// A core.AnnounceOnce was sent as soon as the fence unblocked the VIPs.
 	announcedEarly bool
+	// repeatOnce is true if RepeatWithoutProbe was called since the last OnTick.
+	repeatOnce bool
 }
 
 // A roundState tracks the progress of announcing a list of addresses in rounds.
@@ -120,6 +124,10 @@ func (g *Gratuitous) announce(v View, trigger Trigger) {
 		g.runSchedule(v)
 		g.sendChunk(v, &g.extra)
 		g.sendUnicast(v)
+		if g.repeatOnce && v.Shared.Now < v.Cutoff {
+			v.Shared.Emit(core.AnnounceOnce{Group: v.Def.Name, Addrs: v.FilterPresent(v.Bound), Until: v.Cutoff})
+			g.repeatOnce = false
+		}
 	}
 }
 
@@ -149,6 +157,10 @@ func (g *Gratuitous) Repeat(addrs []vipctl.Address) {
 	queued := g.extra.remaining
 	g.extra.remaining = append(slices.Clip(queued), slicesx.Difference(addrs, queued)...)
 }
+
+// RepeatWithoutProbe announces each address once more, with a single frame. Another host that has
+// the address would reply to the probe of a full announcement, and for IPv6 that reply reaches all hosts.
+func (g *Gratuitous) RepeatWithoutProbe() { g.repeatOnce = true }
 
 // nextRound returns when the next scheduled round is due, and the time over which it is spread. The
 // first rounds, cfg.Repeat in number, are sent at full speed. If a switch drops some of their
