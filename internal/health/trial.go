@@ -77,7 +77,7 @@ func (c *Checker) Try(ctx context.Context, trials []Trial) []Result {
 // named health checks, whose next trial or commit decides on them.
 func (c *Checker) CancelTrials(part string, revision uint64, except []string) {
 	c.mu.Lock()
-	configured, isBehind := c.desired, c.revision < revision
+	configured, isBehind := c.desiredLocked(), c.revision < revision
 	c.mu.Unlock()
 	if !isBehind { // otherwise a command may be configured in a revision that has yet to arrive
 		c.gate.supersedePart(part, except, configured)

@@ -18,19 +18,22 @@ import (
 )
 
 var (
-	scene       = flag.Int("scene", -1, "number of scenes that TestScene plays")
+	scenePlay   = flag.String("scene.play", "plain", "name of the sequence of scenes in TestScene")
+	sceneCount  = flag.Int("scene", -1, "number of scenes that TestScene plays")
 	sceneNodes  = flag.Int("scene.nodes", 3, "number of nodes in TestScene")
 	sceneGroups = flag.Int("scene.groups", 1, "number of groups in TestScene")
 )
 
-// scenes are the activities whose cost per node or group must not grow with the size of the
-// cluster. Each starts from the result of the previous one.
-var scenes = []struct {
+// A scene is an activity whose cost per node or group must not grow with the size of the cluster.
+type scene struct {
 	name string
 	// budget is the number of statements per group that the scene may take with 1,000 groups.
 	budget int
 	play   func(w *World)
-}{
+}
+
+// scenes are played in order, each on the result of the previous one.
+var scenes = []scene{
 	{"apply", 200_000, func(w *World) {
 		if *sceneGroups > 1 {
 			w.apply(Document(*sceneGroups))
@@ -50,18 +53,55 @@ var scenes = []struct {
 	}},
 }
 
+// checkScenes are like scenes, for groups that each have their own health check and hooks.
+var checkScenes = []scene{
+	{"apply with health checks", 265_000, func(w *World) {
+		w.apply(WithChecksAndHooks(Document(*sceneGroups)))
+		w.Run(5 * time.Second)
+	}},
+	{"restart with health checks", 200_000, func(w *World) {
+		w.restartAll()
+		w.Run(3 * time.Second)
+	}},
+	{"all health checks fail on the owner", 430_000, func(w *World) {
+		owner := w.Owner(Address(0).Addr())
+		owner.SetChecksFailing(true)
+		w.Run(4 * time.Second)
+		w.wantNoneServedBy(owner)
+	}},
+	{"all health checks fail everywhere", 350_000, func(w *World) {
+		for _, n := range w.Nodes {
+			n.SetChecksFailing(true)
+		}
+		w.Run(3 * time.Second)
+	}},
+}
+
+// wantNoneServedBy records a violation if n serves a VIP.
+func (w *World) wantNoneServedBy(n *Node) {
+	for a := range w.vips {
+		if w.Owner(a) == n {
+			w.Violations = append(w.Violations, fmt.Sprintf("%s still serves %s, want it on another node", n.name(), a))
+		}
+	}
+}
+
+// plays holds the sequences of scenes by name.
+var plays = map[string][]scene{"plain": scenes, "checks": checkScenes}
+
 // TestScene is a helper for TestWorkScalesLinearly, which runs it in a binary built with coverage
 // counters. It plays the number of scenes given by -scene.
 func TestScene(t *testing.T) {
-	if *scene < 0 {
+	if *sceneCount < 0 {
 		t.Skip("only runs as a helper process of TestWorkScalesLinearly")
 	}
 	w := formed(t, Env{Nodes: *sceneNodes, Document: Document(1)})
 	w.Run(3 * time.Second)
-	for _, s := range scenes[:*scene] {
+	for _, s := range plays[*scenePlay][:*sceneCount] {
 		s.play(w)
 		w.awaitServed(t, "after "+s.name)
 	}
+	w.wantNoViolations(t)
 }
 
 // work holds the number of statements executed in each block of the product's code.
@@ -88,11 +128,11 @@ func buildWithCounters(t *testing.T) (program string) {
 
 // measureScenes returns the work of each scene from first to last. A program writes its counters
 // only when it exits, so each scene needs its own run.
-func measureScenes(t *testing.T, program string, first, last, nodes, groups int) (each []work) {
+func measureScenes(t *testing.T, program, play string, first, last, nodes, groups int) (each []work) {
 	t.Helper()
-	before := profile(t, program, first, nodes, groups)
+	before := profile(t, program, play, first, nodes, groups)
 	for i := first; i <= last; i++ {
-		after := profile(t, program, i+1, nodes, groups)
+		after := profile(t, program, play, i+1, nodes, groups)
 		w := maps.Clone(after)
 		for at, n := range before {
 			w[at] -= n
@@ -103,10 +143,10 @@ func measureScenes(t *testing.T, program string, first, last, nodes, groups int)
 	return each
 }
 
-func profile(t *testing.T, program string, scenes, nodes, groups int) work {
+func profile(t *testing.T, program, play string, scenes, nodes, groups int) work {
 	t.Helper()
 	profile := filepath.Join(t.TempDir(), "profile")
-	cmd := exec.Command(program, "-test.run=^TestScene$", "-test.coverprofile="+profile,
+	cmd := exec.Command(program, "-test.run=^TestScene$", "-test.coverprofile="+profile, "-scene.play="+play,
 		fmt.Sprint("-scene=", scenes), fmt.Sprint("-scene.nodes=", nodes), fmt.Sprint("-scene.groups=", groups))
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("running the scenes with %v failed: %v\n%s", cmd.Args, err, out)
@@ -125,22 +165,27 @@ func profile(t *testing.T, program string, scenes, nodes, groups int) work {
 }
 
 // TestWorkScalesLinearly checks that ten times as many groups or nodes take about ten times the
-// work, and that the work per group stays within the budget of each scene. It counts executed statements instead of time, so machine load does not affect it.
+// work, and that the work per group stays within the budget of each scene. It counts executed
+// statements instead of time, so machine load does not affect it.
 func TestWorkScalesLinearly(t *testing.T) {
 	tier.Long(t)
 	program := buildWithCounters(t)
-	few := measureScenes(t, program, 0, len(scenes)-1, 3, 100)
-	many := measureScenes(t, program, 0, len(scenes)-1, 3, 1000)
-	for i, s := range scenes {
-		t.Run(s.name+", groups", func(t *testing.T) {
-			wantLinear(t, 16, few[i], many[i])
-			if got := many[i].sum() / 1000; got > s.budget {
-				t.Errorf("statements executed per group, with 1,000 groups = %d, want at most %d", got, s.budget)
-			}
-		})
+	for _, play := range slices.Sorted(maps.Keys(plays)) {
+		last := len(plays[play]) - 1
+		few := measureScenes(t, program, play, 0, last, 3, 100)
+		many := measureScenes(t, program, play, 0, last, 3, 1000)
+		for i, s := range plays[play] {
+			t.Run(s.name+", groups", func(t *testing.T) {
+				wantLinear(t, 16, few[i], many[i])
+				if got := many[i].sum() / 1000; got > s.budget {
+					t.Errorf("statements executed per group, with 1,000 groups = %d, want at most %d", got, s.budget)
+				}
+			})
+		}
 	}
 	t.Run("idle, nodes", func(t *testing.T) { // every node periodically scans the list of all nodes
-		wantLinear(t, 25, measureScenes(t, program, 1, 1, 10, 1)[0], measureScenes(t, program, 1, 1, 100, 1)[0])
+		idle := func(nodes int) work { return measureScenes(t, program, "plain", 1, 1, nodes, 1)[0] }
+		wantLinear(t, 25, idle(10), idle(100))
 	})
 }
 

@@ -45,6 +45,7 @@ func (gs *Groups) OnConfigChanged() {
 	gs.updateTogether()
 	gs.table.byAddr = nil
 	gs.healthChecks.setDefinitions(gs.shared.State.Document.Checks)
+	gs.healthChecks.indexUsers(gs.table.all())
 	gs.comparison.onConfigChanged()
 	gs.updateRouters()
 }

@@ -11,6 +11,7 @@ type healthCheckSet struct {
 	results map[string]core.CheckResult // no entry until the check has produced a result
 	// hasPassed holds the health checks that have passed at least once since the daemon started.
 	hasPassed map[string]bool
+	users     map[string][]string // the names of the groups that use each health check
 }
 
 // setDefinitions replaces the health checks with those of a new cluster configuration. It discards
@@ -29,29 +30,39 @@ func (s *healthCheckSet) setDefinitions(defs []fsm.Check) {
 	s.defs = byName
 }
 
-// onHealthCheckResult stores the result of a health check, and re-evaluates eligibility if the
-// check has started to pass or fail, or changes the priority of a standby.
+// indexUsers records which groups use each health check.
+func (s *healthCheckSet) indexUsers(groups []*group) {
+	s.users = map[string][]string{}
+	for _, g := range groups {
+		for _, name := range g.def.Checks {
+			s.users[name] = append(s.users[name], g.name)
+		}
+	}
+}
+
+// onHealthCheckResult stores the result of a health check, and re-evaluates the groups that use it.
+// A thousand results can arrive at once, so it visits no other group.
 func (gs *Groups) onHealthCheckResult(ev core.CheckResult) {
-	prev, known := gs.healthChecks.results[ev.Check]
-	gs.healthChecks.results[ev.Check] = ev
+	checks := &gs.healthChecks
+	prev, known := checks.results[ev.Check]
+	checks.results[ev.Check] = ev
 	if ev.Pass {
-		gs.healthChecks.hasPassed[ev.Check] = true
+		checks.hasPassed[ev.Check] = true
 	}
-	def := gs.healthChecks.defs[ev.Check]
+	def := checks.defs[ev.Check]
 	changed := !known || prev.Pass != ev.Pass || isFalling(def, prev) != isFalling(def, ev)
-	if changed {
-		gs.MarkAllGroupsDirty() // now, because onCheckRun can make the leader read the reports
-	}
-	for _, g := range gs.awaitingRun {
+	for _, name := range checks.users[ev.Check] {
+		g := gs.table.byName[name]
+		if g == nil { // the group has been deleted
+			continue
+		}
 		g.MarkDirty()
+		if changed {
+			g.routerView().Refresh()
+		}
 	}
-	clear(gs.awaitingRun)
-	if hasNews := gs.comparison.onCheckRun(prev, ev); hasNews {
+	if hasNews := gs.comparison.onCheckRun(prev, ev); hasNews || changed {
 		gs.shared.RenewSoon()
-		gs.leader.Decide()
-	}
-	if changed {
-		gs.updateRouters()
-		gs.OnEligibilityChanged()
+		gs.leader.DecideSoon()
 	}
 }

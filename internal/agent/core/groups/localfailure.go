@@ -36,7 +36,7 @@ func (c *checkComparison) failedAlone(key checkOnOwner) bool { return c.localFai
 func (c *checkComparison) updateLocalFailures() {
 	previous := c.localFailures
 	c.localFailures = nil
-	if !c.verifiesChecks() || !c.anyFailure && len(previous) == 0 {
+	if !c.verifiesChecks() || len(c.failing) == 0 && len(previous) == 0 {
 		return
 	}
 	for _, g := range c.table.all() {

@@ -99,7 +99,6 @@ func (r *returnRequest) requestUnlessHung() {
 	case hangs:
 		r.giveUp("a health check has begun to fail, so the service may hang")
 	case wakeAt != 0:
-		r.groups.awaitingRun[r.name] = r.groupEnv
 		r.WakeAt(wakeAt)
 	default:
 		r.failure = r.service.Failure()
