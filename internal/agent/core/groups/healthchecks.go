@@ -63,6 +63,6 @@ func (gs *Groups) onHealthCheckResult(ev core.CheckResult) {
 	}
 	if hasNews := gs.comparison.onCheckRun(prev, ev); hasNews || changed {
 		gs.shared.RenewSoon()
-		gs.leader.DecideSoon()
+		gs.leader.DecidePaced()
 	}
 }

@@ -105,7 +105,7 @@ func (r *returnRequest) requestUnlessHung() {
 		r.LogForGroup(core.Warn, "the service failed to stop; undoing the move", "hook", string(r.failure.Hook))
 		r.restartTimer()
 		r.shared.RenewSoon()
-		r.groups.leader.DecideSoon()
+		r.groups.leader.DecidePaced()
 	}
 }
 

@@ -11,14 +11,14 @@ import (
 
 // Decide visits every group. While hundreds of groups come up or move, nearly every event is a
 // reason to call it, and the event loop would have no time left to renew leases. Such events call
-// DecideSoon, which limits the share of the loop's time that decisions take. The reaction to a lost
+// DecidePaced, which limits the share of the loop's time that decisions take. The reaction to a lost
 // node is never delayed.
 
 // decisionBurst is the number of decisions that may follow each other at once after an idle period.
 // A change of owner takes three.
 const decisionBurst = 4
 
-// A decisionPacer is the rate limiter of DecideSoon.
+// A decisionPacer is the rate limiter of DecidePaced.
 type decisionPacer struct {
 	limiter pace.Limiter[election.Instant]
 	dueAt   election.Instant // when the postponed decision is due; zero if there is none
@@ -59,19 +59,27 @@ func (c *Controller) lostNodes() (lost []fsm.InstanceID) {
 	return lost
 }
 
-// DecideSoon calls Decide as soon as the rate limit allows, which is usually at once, and no later
-// than the next tick. The limit does not apply if a node has been lost since the last decision, or
-// if groups are waiting to fail over and the event loop has time.
+// DecideSoon is like DecidePaced, for an event that may make room for groups that are waiting to fail
+// over. The rate limit does not apply while there are such groups and the event loop has time.
 func (c *Controller) DecideSoon() {
+	if c.shared.Leader.Self && c.Admission.failoverWaiting && !c.shared.IsSaturated() {
+		c.Decide()
+		return
+	}
+	c.DecidePaced()
+}
+
+// DecidePaced calls Decide as soon as the rate limit allows, which is usually at once, and no later
+// than the next tick. The limit does not apply if a node has been lost since the last decision.
+func (c *Controller) DecidePaced() {
 	allowedAt := c.pacer.limiter.AllowedAt(decisionBurst, c.decisionCost())
-	mayProceed := c.shared.Leader.Self && c.Admission.failoverWaiting && !c.shared.IsSaturated()
-	if c.shared.Now < allowedAt && !mayProceed && slices.Equal(c.pacer.lost, c.lostNodes()) {
+	if c.shared.Now < allowedAt && slices.Equal(c.pacer.lost, c.lostNodes()) {
 		c.pacer.dueAt = allowedAt
 		return
 	}
 	c.Decide()
 }
 
-// NextDecisionAt returns when the caller must call Decide because DecideSoon has postponed a
+// NextDecisionAt returns when the caller must call Decide because DecidePaced has postponed a
 // decision, or zero if it has not.
 func (c *Controller) NextDecisionAt() election.Instant { return c.pacer.dueAt }

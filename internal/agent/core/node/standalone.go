@@ -61,7 +61,7 @@ func (nopCluster) InvalidateRequests()             {}
 func (nopCluster) MajorityLoss(election.Instant) float64 { return 0 }
 
 func (nopCluster) Decide()                      {}
-func (nopCluster) DecideSoon()                  {}
+func (nopCluster) DecidePaced()                 {}
 func (nopCluster) OnGroupOpened(string, uint64) {}
 
 // Step processes one event at the given time and returns the effects that the caller must execute,
