@@ -101,6 +101,12 @@ func (a *fakeAdmin) Explain(context.Context, string) (fsm.Explanation, error) {
 	return a.explain, a.err
 }
 
+func (a *fakeAdmin) ConfirmedSnapshot(ctx context.Context) (api.Snapshot, error) {
+	s, err := a.Snapshot(ctx)
+	s.Unconfirmed = a.applied.Unconfirmed
+	return s, err
+}
+
 func (a *fakeAdmin) Snapshot(context.Context) (api.Snapshot, error) {
 	return api.TakeSnapshot(savedState(), "n1", time.Unix(1e9, 0))
 }

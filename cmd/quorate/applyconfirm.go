@@ -30,6 +30,7 @@ func (o *applyOptions) submitWithConfirmation(c *cobra.Command, submit submitFun
 	}
 	s := submission{seen: o.seenRevision, dryRun: o.dryRun}
 	applied, err := submit(s)
+	warnIfUnconfirmed(c, applied.Unconfirmed)
 	outages := api.KeyErrorsWithCode(err, api.CodeWouldTakeDown)
 	if len(outages) == 0 {
 		return applied, err
@@ -55,6 +56,7 @@ func (o *applyOptions) submitInteractively(c *cobra.Command, submit submitFunc) 
 	}
 	s := submission{seen: o.seenRevision}
 	if len(plan.RemovedVIPs) > 0 || len(plan.Undone) > 0 {
+		warnIfUnconfirmed(c, plan.Unconfirmed)
 		if err := o.confirmChange(c, plan, nil); err != nil {
 			return plan, err
 		}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -85,6 +86,13 @@ func printf(cmd *cobra.Command, format string, args ...any) error {
 // warningPrinter returns a function that prints non-fatal errors to the command's stderr.
 func warningPrinter(cmd *cobra.Command) func(error) {
 	return func(err error) { _ = writeOutput(cmd.ErrOrStderr(), fmt.Sprintf("quorate: warning: %v\n", err)) }
+}
+
+// warnIfUnconfirmed prints why a result may be out of date, unless reason is empty.
+func warnIfUnconfirmed(cmd *cobra.Command, reason string) {
+	if reason != "" {
+		warningPrinter(cmd)(errors.New(reason))
+	}
 }
 
 const colorFlagName = "color"

@@ -40,6 +40,8 @@ type snapshotSaveReport struct {
 	Cluster  string `json:"cluster"`  // the cluster name
 	Revision uint64 `json:"revision"` // the revision of the cluster configuration
 	Index    uint64 `json:"index"`    // the index of the last Raft log entry in the snapshot
+	// why the saved state may be out of date; absent if a quorum has confirmed it
+	Unconfirmed string `json:"unconfirmed,omitempty"`
 }
 
 func newSnapshotSaveCommand() *cobra.Command {
@@ -47,7 +49,8 @@ func newSnapshotSaveCommand() *cobra.Command {
 		Use:   "save FILE",
 		Short: "Save the cluster state to a file",
 		Long: `Save the replicated state to a JSON file with a checksum and mode 0600. It contains the cluster
-configuration (including VRRP passwords), the nodes, the owners and the history.
+configuration (including VRRP passwords), the nodes, the owners and the history. On a node without
+a quorum, the command saves that node's copy, and warns that it may be out of date.
 
 FILE may also be a pipe or a character device. With /dev/stdout, the command prints its own
 result to standard error.`,
@@ -72,6 +75,9 @@ func saveSnapshot(ctx context.Context, cmd *cobra.Command, client *api.Client, f
 	if _, err := s.DecodeState(); err != nil {
 		return snapshotSaveReport{}, err
 	}
+	report := snapshotSaveReport{file, s.Cluster, s.Revision, s.Index, s.Unconfirmed}
+	warnIfUnconfirmed(cmd, s.Unconfirmed)
+	s.Unconfirmed = "" // its advice does not apply to a file
 	b, err := json.MarshalIndent(s, "", "  ")
 	if err != nil {
 		return snapshotSaveReport{}, fmt.Errorf("encode the snapshot: %w", err)
@@ -79,7 +85,7 @@ func saveSnapshot(ctx context.Context, cmd *cobra.Command, client *api.Client, f
 	if err := writeOutputFile(cmd, file, append(b, '\n')); err != nil {
 		return snapshotSaveReport{}, fmt.Errorf("write %s: %w", file, err)
 	}
-	return snapshotSaveReport{file, s.Cluster, s.Revision, s.Index}, nil
+	return report, nil
 }
 
 func newSnapshotRestoreCommand() *cobra.Command {

@@ -14,18 +14,37 @@ import (
 // expect is not zero, DialRaft fails unless the node is that instance. It times out after two
 // seconds.
 func (l *Link) DialRaft(ctx context.Context, to netip.AddrPort, expect fsm.InstanceID) (net.Conn, error) {
+	conn, _, err := l.dialRaft(ctx, to, expect)
+	return conn, err
+}
+
+// QueryRaftPosition returns the term and the last log index of the instance expect, which every voter
+// reports when it accepts a Raft stream. The result is zero after an error, and while the node is starting.
+func (l *Link) QueryRaftPosition(ctx context.Context, to netip.AddrPort, expect fsm.InstanceID) (RaftPosition, error) {
+	conn, position, err := l.dialRaft(ctx, to, expect)
+	if err != nil {
+		return RaftPosition{}, err
+	}
+	conn.Close()
+	return position, nil
+}
+
+func (l *Link) dialRaft(
+	ctx context.Context, to netip.AddrPort, expect fsm.InstanceID,
+) (conn net.Conn, position RaftPosition, err error) {
 	checkPosition := func(RaftPosition) error { return nil }
 	if l.cfg.Recall != nil {
 		checkPosition = l.cfg.Recall(expect)
 	}
-	return l.dial(ctx, to, ProtocolRaft, func(c *tls.Conn) error {
+	conn, err = l.dial(ctx, to, ProtocolRaft, func(c *tls.Conn) (err error) {
 		id, ok := certInstance(c.ConnectionState())
-		position, err := dialHello(c, l.cfg.Identity(), expect, id, ok)
+		position, err = dialHello(c, l.cfg.Identity(), expect, id, ok)
 		if err == nil {
 			err = checkPosition(position)
 		}
 		return err
 	})
+	return conn, position, err
 }
 
 // DialGossip opens a gossip stream to the node at an address. It times out after two seconds.

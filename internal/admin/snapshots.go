@@ -11,13 +11,24 @@ import (
 	"github.com/quorate/quorate/internal/config"
 )
 
-// Snapshot returns the replicated state.
+// Snapshot returns this node's copy of the replicated state, without waiting for other nodes.
 func (c Commands) Snapshot(context.Context) (none api.Snapshot, err error) {
 	st, err := c.Member.State()
 	if err != nil {
 		return none, err
 	}
 	return api.TakeSnapshot(st, c.Config.Node, time.Now())
+}
+
+// ConfirmedSnapshot is like Snapshot, but first catches up with the cluster. If that fails, it returns
+// the node's copy with a warning, because a recovery needs that copy.
+func (c Commands) ConfirmedSnapshot(ctx context.Context) (api.Snapshot, error) {
+	unconfirmed := c.confirmState(ctx, readConfirmTime)
+	s, err := c.Snapshot(ctx)
+	if unconfirmed != nil {
+		s.Unconfirmed = unconfirmed.Error()
+	}
+	return s, err
 }
 
 // sanitizeSnapshotDocument renders a snapshot's main configuration (without its named parts) as a
@@ -53,6 +64,10 @@ func (c Commands) Restore(ctx context.Context, s api.Snapshot, user string) (out
 	if err != nil {
 		return out, err
 	}
+	if err := c.confirmState(ctx, changeConfirmTime); err != nil {
+		return out, err
+	}
+	current = c.Member.Raft().State()
 	by := fmt.Sprintf("%s (snapshot of revision %d)", c.formatRequester(user), s.Revision)
 	change := configChange{doc: doc, skipsTrial: true, user: user, by: by, locate: withoutPosition}
 	if out.Applied, err = c.applyChange(ctx, change); err != nil {

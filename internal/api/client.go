@@ -181,14 +181,16 @@ func (c *Client) Explain(ctx context.Context, group string) (fsm.Explanation, er
 	return doRequest[fsm.Explanation](ctx, c, routeExplain.withName(group), nil)
 }
 
-// Snapshot returns a snapshot of the replicated state.
+// Snapshot returns a snapshot of the replicated state. Without a quorum, it sets Snapshot.Unconfirmed.
 func (c *Client) Snapshot(ctx context.Context) (Snapshot, error) {
 	return doRequest[Snapshot](ctx, c, routeSnapshot, nil)
 }
 
-// State fetches a snapshot and returns the decoded state.
+// State returns the node's copy of the replicated state, which may be out of date. It waits for no other node.
 func (c *Client) State(ctx context.Context) (*fsm.State, error) {
-	s, err := c.Snapshot(ctx)
+	rt := routeSnapshot
+	rt.path += "?local=true"
+	s, err := doRequest[Snapshot](ctx, c, rt, nil)
 	if err != nil {
 		return nil, err
 	}

@@ -38,6 +38,8 @@ type Snapshot struct {
 	// form, so that indenting the file does not invalidate it.
 	State  json.RawMessage `json:"state"`
 	SHA256 string          `json:"sha256"`
+	// Why the state may be out of date; absent if a quorum has confirmed it, or none was asked.
+	Unconfirmed string `json:"unconfirmed,omitempty"`
 }
 
 // TakeSnapshot returns a snapshot of st, which must be the state of a formed cluster.

@@ -20,7 +20,7 @@ import (
 type apiBackend struct {
 	n                 *node
 	*cluster.Member   // provides Keys and RotateKey; nil with election: vrrp
-	admin.Commands    // provides Apply and the other methods of api.Admin
+	admin.Commands    // provides Move, Apply and the other methods of api.Admin
 	admin.Diagnostics // provides Doctor
 	*admin.Drills     // provides Try
 }
@@ -66,11 +66,6 @@ func (n *node) status(ctx context.Context) (nodestatus.Status, error) {
 
 // Status returns the status that operators see.
 func (b apiBackend) Status(ctx context.Context) (nodestatus.Status, error) { return b.n.status(ctx) }
-
-// Move assigns a group to the named node.
-func (b apiBackend) Move(ctx context.Context, group, node string) (nodestatus.MoveEffects, error) {
-	return b.n.agent.Move(ctx, group, node)
-}
 
 // Release makes this node release all of its groups.
 func (b apiBackend) Release() { b.n.agent.Release() }
