@@ -20,13 +20,16 @@ type ProposeResult struct {
 // ErrNotLeader means that the node is not the leader, or is no longer the leader.
 var ErrNotLeader = errors.New("this node is not the leader")
 
+// ErrOtherRotation means that a node has refused a RekeyStep, because it takes part in another rotation.
+var ErrOtherRotation = errors.New("another key rotation is running")
+
 // Handlers serves the RPCs from other nodes. Each method may be called from many goroutines at
 // once. ctx is cancelled when the caller disconnects or this node stops, and from is the caller's
 // instance ID.
 //
 // The caller receives the text of a returned error. On the caller's side, errors.Is also works for
-// the errors of package fsm, the errors of election.CheckBootstrapPromise, ErrNotLeader and
-// context.DeadlineExceeded.
+// the errors of package fsm, the errors of election.CheckBootstrapPromise, ErrNotLeader,
+// ErrOtherRotation and context.DeadlineExceeded.
 type Handlers interface {
 	// Hello returns this node's description of itself.
 	Hello(ctx context.Context, from fsm.InstanceID) (election.Hello, error)
@@ -160,6 +163,7 @@ var errorCodes = []struct {
 	{election.ErrAlreadyPromised, "pledged", http.StatusConflict},
 	{election.ErrBadPromise, "bad-pledge", http.StatusUnprocessableEntity},
 	{ErrNotLeader, "not-leader", http.StatusMisdirectedRequest},
+	{ErrOtherRotation, "other-rotation", http.StatusConflict},
 	{context.DeadlineExceeded, "timeout", http.StatusGatewayTimeout},
 }
 

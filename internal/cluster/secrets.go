@@ -188,8 +188,7 @@ func (s *Secrets) applyRotationStep(step peerlink.RekeyStep) ([]string, error) {
 	s.fileMu.Lock()
 	defer s.fileMu.Unlock()
 	if step.Change != 0 && !s.claimRotation(step) {
-		return nil, fmt.Errorf("another key rotation was in progress on this node less than %s ago: let it finish, then retry",
-			rotationLockTimeout)
+		return nil, errOtherRotation
 	}
 	if keys := step.Keys; step.Change != 0 && len(keys) > 0 && !slices.Equal(keys, s.keys) {
 		if !keys.CanReplace(s.keys) {
