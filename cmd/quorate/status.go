@@ -28,8 +28,8 @@ type statusReport struct {
 	// unsafe (two hosts may serve the same VIP)
 	Verdict  finding.Severity     `json:"verdict"`
 	Findings []nodestatus.Finding `json:"findings"` // the problems found, most severe first
-	// the condition to wait for before stopping a node, for example for an upgrade; absent if any
-	// node can be stopped now
+	// the condition to wait for before stopping a node, for example for an upgrade; absent if there
+	// is none. Only --wait includes the conditions that a drain, a repair of the file or a reload ends
 	Wait string `json:"wait,omitempty"`
 	// the reason why the daemon did not respond; if set, host is present, and cluster and all later
 	// fields are absent
@@ -75,8 +75,7 @@ node that serves the clients to one that fails a health check or is known to be 
 LAN, unless priorities, roles or drains leave no standby.
 It waits while a node would not come back after a restart, for example because its file is invalid.
 A voter counts as ready only once it has said so after the command began, which can take a lease.
-The command waits for a node that is switching to another witness, but not for the witness while
-only some nodes have its token.
+The command also waits while a node is switching to another witness, or the nodes use different ones.
 
 SUCCESSOR is the node that takes over if the owner fails. "quorate explain" gives the reasons.
 
@@ -244,11 +243,14 @@ func isVerdictPending(st nodestatus.Status) bool {
 
 // waitReason returns the condition to wait for before stopping a node, or "". With --wait, that
 // includes the connections that the reporting node keeps although it is not drained, a node that would
-// not come back after a restart, and a pending switch to another witness. Without the flag it does not,
-// because scripts check the reason before they drain the node or repair its file.
+// not come back after a restart, and an unfinished replacement of the witness. Without the flag it does
+// not, because scripts check the reason before they drain the node, repair its file or give it the new witness.
 func waitReason(st nodestatus.Status, waiting bool) string {
-	reason := diagnose.WaitReason(st)
-	if reason != "" || !waiting {
+	if !waiting {
+		return diagnose.WaitReason(st)
+	}
+	// Different witnesses come first, because they cause the other reasons and no wait ends them.
+	if reason := cmp.Or(diagnose.TwoWitnessesReason(st), diagnose.WaitReason(st)); reason != "" {
 		return reason
 	}
 	if slices.ContainsFunc(st.VIPs, func(v nodestatus.VIPStatus) bool { return v.OldConnections != nil }) {

@@ -146,3 +146,19 @@ func TestWaitDurationIsOptional(t *testing.T) {
 		}
 	}
 }
+
+// Without --wait there must be no reason to wait, because rolling-restart.sh and the Ansible role would then
+// stop before the restart that gives the last node its new witness.
+func TestStatusWaitFailsWithTwoWitnesses(t *testing.T) {
+	f := &fakeAgent{state: healthyStatus()}
+	f.state.Members[1].WitnessBehind = true
+	_, socket := startDaemon(t, f)
+	const want = "the nodes use different witnesses, and n2 has yet to switch"
+	code, _, stderr := quorate(t, "status", "--wait", "1ns", "--socket", socket)
+	if code != exitFailed || !strings.Contains(stderr, want) {
+		t.Errorf("status --wait: exit %d, stderr %q; want exit 1 and %q", code, stderr, want)
+	}
+	if _, stdout, _ := quorate(t, "status", "--json", "--socket", socket); strings.Contains(stdout, `"wait"`) {
+		t.Errorf("status --json without --wait has a reason to wait:\n%s", stdout)
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/election/raftnode"
+	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/token"
@@ -164,6 +165,44 @@ func (w *witnessClient) activateNext(s nodestatus.Status) (nextWitness, bool) {
 	w.next = nil
 	w.switchedTo.Store(&next.token)
 	return next, true
+}
+
+// markBehind sets WitnessBehind for the members in s that have yet to switch, while the running nodes use
+// different witnesses. Those are the nodes whose witness the cluster has used so far. A node that has no
+// witness, or runs a release that does not say, is never marked and causes no mark.
+func (w *witnessClient) markBehind(s *nodestatus.Status) {
+	if w.token().IsZero() {
+		return
+	}
+	var agreeing, differing []*nodestatus.MemberStatus
+	for i := range s.Members {
+		member := &s.Members[i]
+		id, _ := fsm.ParseInstanceID(member.Instance) // cannot fail: the agent formatted this ID
+		switch meta, _ := w.nodeMeta(id); {
+		case !member.Alive:
+		case w.namesOtherWitness(meta):
+			differing = append(differing, member)
+		case meta.Witness == witnessChecksum(w.token()):
+			agreeing = append(agreeing, member)
+		}
+	}
+	if len(differing) == 0 {
+		return
+	}
+	w.mu.Lock()
+	_, isRemoved := w.raft.State().Retired[w.info.Instance]
+	isEstablished := w.hasVote() || isRemoved
+	isRegistered := w.registerErr == nil && !w.info.Instance.IsZero()
+	w.mu.Unlock()
+	behind := differing
+	if isEstablished && !w.isUsedByMajority() {
+		behind = agreeing
+	} else if !isRegistered {
+		return // no node should follow this one to a witness that may not work
+	}
+	for _, member := range behind {
+		member.WitnessBehind = true
+	}
 }
 
 // describeSwitch adds a problem to s while this node has yet to switch to the witness in its file. The

@@ -79,7 +79,8 @@ var quorumCatalog = map[finding.ID]catalogEntry{
 	},
 	finding.Witness: {
 		cause: "The witness is unreachable, is not a voter yet, or is too far away for the lease, or the nodes use " +
-			"different witness tokens. On the host of a shared witness, the finding describes that witness.",
+			"different witness tokens. A new host gets no vote until it has the token of the witness that votes. " +
+			"On the host of a shared witness, the finding describes that witness.",
 		impact: "without the witness the cluster has no fault tolerance, and while one host is down, the owner " +
 			"must reach the witness within each lease",
 		advice: "check that the witness is running and that the firewall allows TCP and UDP to its port, or set a " +

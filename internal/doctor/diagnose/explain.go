@@ -72,6 +72,9 @@ var explanations = []explanation{
 		codesOf(finding.NodeSilent, finding.NodeUnable, finding.NotReady, finding.TCP, finding.UDP), blocksNode},
 
 	// The nodes disagree about the witness.
+	{codes{codeNewHostWitness}, append(codesOf(finding.Witness, finding.Voters), codeOtherWitness, CodeNoQuorum,
+		nodestatus.CodeWitnessNotSwitched, nodestatus.CodeNotOperational), anySubject},
+	{codes{codeNewHostWitness}, append(codesOf(finding.NodeUnable), pathCodes...), concernsPeer},
 	{codes{codeOtherWitness}, codesOf(finding.Witness), anySubject},
 	{codes{codeOtherWitness}, append(codesOf(finding.NodeUnable), pathCodes...), concernsPeer},
 

@@ -139,6 +139,77 @@ func WitnessNeededReason(s nodestatus.Status, maxAge time.Duration) string {
 	return "the quorum needs the old witness while " + joinWithVerb(missing) + " unreachable or not ready"
 }
 
+// TwoWitnessesReason names the nodes that have yet to switch while the running nodes use different shared
+// witnesses, and returns "" otherwise. Until they have switched, a pair cannot lose either host.
+func TwoWitnessesReason(s nodestatus.Status) string {
+	if f, isStuck := newHostWitnessFinding(s); isStuck {
+		return f.Message + ": " + f.Advice
+	}
+	behind := slicesx.Filter(s.Members, func(m nodestatus.MemberStatus) bool { return m.WitnessBehind })
+	if len(behind) == 0 {
+		return ""
+	}
+	var unaware []string // a node that is switching has the new token already
+	for _, m := range behind {
+		if !m.SwitchingWitness {
+			unaware = append(unaware, m.Name)
+		}
+	}
+	if len(unaware) == 0 {
+		return WitnessSwitchReason(s)
+	}
+	return fmt.Sprintf("the nodes use different witnesses, and %s yet to switch: set the same `witness:` on "+
+		"every node, and reload", joinWithHave(unaware))
+}
+
+func joinWithHave(names []string) string {
+	if len(names) == 1 {
+		return names[0] + " has"
+	}
+	return humanize.JoinTruncated(names) + " have"
+}
+
+// newHostWitnessFinding reports a host that has joined with another witness than the one that votes, while the
+// voting hosts are no majority by themselves. The new host gets no vote because it does not reach that witness,
+// and the other hosts cannot leave that witness until the new host votes.
+func newHostWitnessFinding(s nodestatus.Status) (_ Finding, isStuck bool) {
+	self := findMember(s, s.Node)
+	var newHosts, witnesses []nodestatus.MemberStatus
+	votingHosts := 0
+	for _, m := range s.Members {
+		// OtherWitness is relative to the reporting node, which may be on either side.
+		usesOther := m.OtherWitness
+		if !self.WitnessBehind {
+			usesOther = m.Name == s.Node
+		}
+		switch {
+		case m.Voter && m.WitnessBehind:
+			votingHosts++
+		case m.Voter && isWitness(m):
+			witnesses = append(witnesses, m)
+		case m.Voter:
+			return Finding{}, false
+		case m.Alive && !isWitness(m) && usesOther:
+			newHosts = append(newHosts, m)
+		}
+	}
+	if votingHosts != 1 || len(witnesses) != 1 || len(newHosts) == 0 {
+		return Finding{}, false
+	}
+	host, witness := newHosts[0], witnesses[0]
+	severity := finding.Broken
+	if !s.Quorum {
+		severity = finding.Outage
+	}
+	f := newFinding(finding.Witness, severity,
+		fmt.Sprintf("%s cannot get a vote, because it does not use the witness at %s, which the quorum needs",
+			host.Name, witness.Address),
+		fmt.Sprintf("set the token of the witness at %s as `witness:` on every node, and reload; to replace that "+
+			"witness, keep its old token until %s votes", witness.Address, host.Name))
+	f.scope.peers = []string{host.Name, witness.Name}
+	return f.withCode(codeNewHostWitness), true
+}
+
 // WitnessSwitchReason returns a message that names a running node that has yet to switch to a new witness.
 // It returns "" if there is no such node.
 func WitnessSwitchReason(s nodestatus.Status) string {
