@@ -37,6 +37,10 @@ func TestRollingRestartSparesNodeThatCannotStart(t *testing.T) {
 			setup:      clusterSetup{restartCause: causeIf("log", "n3: ", invalidFile)},
 			wantOutput: "n3 would not survive a restart (" + invalidFile + ")",
 		},
+		"two witnesses": {
+			setup:      clusterSetup{oldWitness: "n2"},
+			wantOutput: "the nodes use different witnesses",
+		},
 		"damaged during the run": {
 			setup: clusterSetup{restartCause: causeIf("log", "drain n1", lostData)},
 			want:  []string{n1[0], n1[2]}, wantOutput: "n1 would not survive a restart (" + lostData + ")",

@@ -51,6 +51,7 @@ type clusterSetup struct {
 	failsRestart string      // a node that is not ready after its restart
 	stuck        string      // a group that only its owner is eligible for
 	noAddress    string      // a node that has lost its own address
+	oldWitness   string      // a node that has yet to switch to the others' witness
 	returned     string      // a group whose move is undone
 	drained      string      // a node that the operator has drained
 	refused      string      // a shell pattern for the end of the commands that fail
@@ -67,6 +68,7 @@ func (s clusterSetup) start(t *testing.T) (dir string, env []string) {
 	cluster.Define(s.groups)
 	cluster.SetWitness(s.witness)
 	cluster.SetNoAddress(s.noAddress)
+	cluster.SetWitnessBehind(s.oldWitness)
 	cluster.SetReturned(s.returned)
 	if s.notReady != "" {
 		cluster.SetNotReady(s.notReady)

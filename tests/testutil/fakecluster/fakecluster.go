@@ -31,16 +31,17 @@ type Cluster struct {
 	// reports that it is not ready.
 	BreakFile string
 
-	mu        sync.Mutex
-	moves     uint64
-	owners    map[string]string
-	notReady  map[string]bool
-	drained   map[string]bool
-	stuck     map[string]bool
-	noAddress string // a node that has lost its own address
-	returned  string // a group whose move was undone
-	defined   []fsm.Group
-	witness   string
+	mu            sync.Mutex
+	moves         uint64
+	owners        map[string]string
+	notReady      map[string]bool
+	drained       map[string]bool
+	stuck         map[string]bool
+	noAddress     string // a node that has lost its own address
+	witnessBehind string
+	returned      string // a group whose move was undone
+	defined       []fsm.Group
+	witness       string
 
 	restartProblem func() *nodestatus.RestartProblem
 }
@@ -91,6 +92,13 @@ func (c *Cluster) SetStuck(group string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.stuck[group] = true
+}
+
+// SetWitnessBehind makes the status say that the node has yet to switch to the others' witness.
+func (c *Cluster) SetWitnessBehind(node string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.witnessBehind = node
 }
 
 // SetNoAddress makes the explanations say that the node has lost its own address.
@@ -205,6 +213,7 @@ func (c *Cluster) Status(context.Context) (nodestatus.Status, error) {
 			Drained:          c.drained[name],
 			Version:          "1.0.0",
 			MaxFormatVersion: 1,
+			WitnessBehind:    name == c.witnessBehind,
 		})
 	}
 	for _, group := range c.groups() {
