@@ -63,7 +63,7 @@ var checkScenes = []scene{
 		w.restartAll()
 		w.Run(3 * time.Second)
 	}},
-	{"all health checks fail on the owner", 430_000, func(w *World) {
+	{"all health checks fail on the owner", 385_000, func(w *World) {
 		owner := w.Owner(Address(0).Addr())
 		owner.SetChecksFailing(true)
 		w.Run(4 * time.Second)
