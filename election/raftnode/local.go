@@ -55,6 +55,13 @@ func (l *localServer) headerOf(id raft.ServerID, addr raft.ServerAddress) raft.R
 	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(id), Addr: l.trans.EncodePeer(id, addr)}
 }
 
+// mayLead reports whether this node is the leader, or is stopping. A stopping node has let go of the
+// library, whose main loop may still append an entry as the leader.
+func (l *localServer) mayLead() bool {
+	r := l.raft.Load()
+	return r == nil || r.State() == raft.Leader
+}
+
 func (l *localServer) isLeaderInTerm(term uint64) bool { return l.hasStateInTerm(raft.Leader, term) }
 
 func (l *localServer) hasStateInTerm(state raft.RaftState, term uint64) bool {

@@ -172,6 +172,7 @@ var mutants = []mutant{
 		return s.StableStore.Set([]byte(KeyLastVoteCand), candidate)`,
 		test: "./election/raftnode TestHalfStoredVote",
 	},
+	{rule: "raft-state-matches-log", body: `return false`, test: "./election/raftnode TestFailedWriteOfConfiguration"},
 	{rule: "adopt-only-newer-log", body: `return true`, test: "./election/raftnode TestReplayedBacklog"},
 	{rule: "list-unconfirmed-holders", body: ``, test: "./tests/sim TestUnconfirmedHold"},
 	{rule: "await-unconfirmed-holder", body: `return nil`, test: "./tests/sim TestUnconfirmedHold"},

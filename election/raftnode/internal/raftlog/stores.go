@@ -86,6 +86,7 @@ type Stores struct {
 	// The caller may replace these functions before it starts Raft.
 	OnCorrupt func(error)         // called when a corrupt log entry is read
 	OnWrite   func(time.Duration) // called with the latency of each write
+	MayLead   func() bool         // reports whether the entries being stored may be this node's own
 
 	path      string      // the path of the data directory
 	file      fs.FileInfo // the log file when it was opened; nil if the caller supplied a store
@@ -185,6 +186,7 @@ func New(db Store, snaps raft.SnapshotStore, disk *diskhealth.Monitor) (*Stores,
 		Disk:      disk,
 		OnCorrupt: func(error) {},
 		OnWrite:   func(time.Duration) {},
+		MayLead:   func() bool { return false },
 		db:        db,
 		stale:     newStaleEntries(),
 		markState: func() error { return nil },
@@ -198,8 +200,7 @@ func New(db Store, snaps raft.SnapshotStore, disk *diskhealth.Monitor) (*Stores,
 		return nil, fmt.Errorf("check for Raft state: %w", err)
 	}
 	s.hasState.Store(has)
-	// A missing key is reported as an error that can be recognised only by its text.
-	if s.Stable.term, err = db.GetUint64([]byte(KeyCurrentTerm)); err != nil && err.Error() != "not found" {
+	if s.Stable.term, err = db.GetUint64([]byte(KeyCurrentTerm)); err != nil && !isNotFound(err) {
 		return nil, fmt.Errorf("read the term: %w", err)
 	}
 	return s, s.scan()
@@ -240,7 +241,7 @@ func (s *Stores) RunProbes(ctx context.Context, before func()) {
 	s.Disk.RunProbes(ctx, probe)
 }
 
-// Stop terminates Raft's goroutines that wait in a store, because they cannot write the term or have
+// Stop terminates Raft's goroutines that wait in a store, because they retry a write or have
 // read a corrupt entry. It must be called once, before Raft is shut down.
 func (s *Stores) Stop() { close(s.stopped) }
 

@@ -5,6 +5,7 @@ package raftlog
 import (
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -14,10 +15,25 @@ import (
 // hashicorp/raft.
 const writeRetryInterval = 100 * time.Millisecond
 
+// retryWrite repeats a write whose failure cannot be returned to hashicorp/raft until it succeeds.
+// To other nodes that looks like a hung disk, and it is reported as a disk failure. If the node
+// stops first, retryWrite terminates the calling goroutine, which has no valid result to return.
+func (s *Stores) retryWrite(write func() error) {
+	for write() != nil {
+		select {
+		case <-s.stopped:
+			runtime.Goexit()
+		case <-time.After(writeRetryInterval):
+		}
+	}
+}
+
 // A logStore wraps Raft's log store to observe its writes and to checksum its entries.
 type logStore struct {
 	raft.LogStore
 	parent *Stores
+	// isTruncated is set from the deletion of the log's tail until its replacement is stored.
+	isTruncated atomic.Bool
 }
 
 func (l *logStore) StoreLog(e *raft.Log) error { return l.StoreLogs([]*raft.Log{e}) }
@@ -29,12 +45,32 @@ func (l *logStore) StoreLogs(entries []*raft.Log) error {
 	if err != nil {
 		return err
 	}
-	if err := l.parent.appendEntries(entries); err != nil {
+	write := func() error { return l.parent.appendEntries(entries) }
+	if l.mustRetry(entries) {
+		l.parent.retryWrite(write)
+	} else if err := write(); err != nil {
 		return err
 	}
+	l.isTruncated.Store(false)
 	l.parent.Voters.onStored(entries)
 	l.parent.markHasState()
 	return nil
+}
+
+// mustRetry reports whether an error from storing entries would leave hashicorp/raft with a false
+// picture of its log until the next restart. That happens in two cases:
+//
+//   - A leader adopts its new configuration even if the write has failed. It would then count votes
+//     and majorities by a configuration that is in no log.
+//   - A follower that has truncated its log notes the new end only after the write. It would reject
+//     all further entries, and could be elected for entries that it has deleted.
+//
+// The library handles every other failure: a leader steps down, and a follower rejects the request.
+//
+//quorate:rule raft-state-matches-log
+func (l *logStore) mustRetry(entries []*raft.Log) bool {
+	isConfiguration := len(entries) == 1 && entries[0].Type == raft.LogConfiguration
+	return isConfiguration && l.parent.MayLead() || l.isTruncated.Load()
 }
 
 func (l *logStore) DeleteRange(first, last uint64) error {
@@ -47,9 +83,19 @@ func (l *logStore) DeleteRange(first, last uint64) error {
 	if err := l.parent.write(func() error { return l.LogStore.DeleteRange(first, last) }); err != nil {
 		return err
 	}
+	if last > l.parent.SnapshotIndex() { // a compaction ends at the snapshot, or before it
+		l.isTruncated.Store(true)
+	}
 	l.parent.Voters.onDeleted(first, last)
 	return nil
 }
+
+// bootstrapTerm is the term of a cluster's first log entry. No election takes place in it.
+//
+// This term is never stored, because any log implies it. hashicorp/raft would write it before the
+// first entry. If that entry were then lost to a failed write or a power cut, the node would have
+// Raft state but no configuration, and could neither form a cluster nor join one.
+const bootstrapTerm = 1
 
 // A stableStore wraps Raft's store for the term and the vote to observe its writes.
 type stableStore struct {
@@ -85,10 +131,21 @@ func (s *stableStore) storeVote(term uint64, candidate []byte) error {
 	return s.parent.write(func() error { return s.StableStore.SetUint64([]byte(keyLastVoteTerm), term) })
 }
 
-// SetUint64 stores a value. It never fails for the current term, because hashicorp/raft would
-// panic, and instead retries until the write succeeds. To other nodes that looks like a hung disk,
-// and it is reported as a disk failure. If the node stops first, SetUint64 terminates the calling
-// goroutine, because it has no valid result to return.
+// GetUint64 reads a value. The current term of a node with Raft state is at least bootstrapTerm.
+func (s *stableStore) GetUint64(key []byte) (uint64, error) {
+	value, err := s.StableStore.GetUint64(key)
+	isUnset := value == 0 && (err == nil || isNotFound(err))
+	if string(key) == KeyCurrentTerm && isUnset && s.parent.HasState() {
+		return bootstrapTerm, nil
+	}
+	return value, err
+}
+
+// isNotFound reports whether a stable store lacks a key. The error can be recognised only by its text.
+func isNotFound(err error) bool { return err.Error() == "not found" }
+
+// SetUint64 stores a value. It retries a failed write of the current term, because hashicorp/raft
+// would panic.
 //
 // The term of a vote is held back until Set receives the candidate; see storeVote.
 func (s *stableStore) SetUint64(key []byte, value uint64) error {
@@ -96,22 +153,19 @@ func (s *stableStore) SetUint64(key []byte, value uint64) error {
 		s.voteTerm = value
 		return nil
 	}
-	write := func() error { return s.StableStore.SetUint64(key, value) }
+	write := func() error {
+		return s.parent.write(func() error { return s.StableStore.SetUint64(key, value) })
+	}
 	if string(key) != KeyCurrentTerm {
-		return s.parent.write(write)
+		return write()
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.term == value {
-		return nil // hashicorp/raft rewrites the same term at every start
+	// hashicorp/raft rewrites the same term at every start.
+	if value == s.term || value == bootstrapTerm {
+		return nil
 	}
-	for s.parent.write(write) != nil {
-		select {
-		case <-s.parent.stopped:
-			runtime.Goexit()
-		case <-time.After(writeRetryInterval):
-		}
-	}
+	s.parent.retryWrite(write)
 	s.term = value
 	s.parent.markHasState()
 	return nil
