@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -25,6 +26,35 @@ type drive struct {
 	syncTime atomic.Int64
 	// steady makes every sync take exactly syncTime.
 	steady atomic.Bool
+	// failure, if not nil, makes some of Raft's writes fail. It has no effect on a shared witness.
+	failure atomic.Pointer[writeFailure]
+}
+
+// A writeFailure is a time in which a drive is full.
+type writeFailure struct {
+	// begins reports whether the write of these log entries is the first one to fail.
+	begins func(entries []*raft.Log) bool
+	lasts  time.Duration
+	// onlyAppends lets the writes succeed that need no new space: deletions, terms and votes.
+	onlyAppends bool
+
+	began atomic.Pointer[time.Time] // nil until the first write has failed
+}
+
+// fails reports whether a write fails now. entries is nil unless the write appends to the log.
+func (f *writeFailure) fails(entries []*raft.Log) bool {
+	if f == nil || entries == nil && f.onlyAppends {
+		return false
+	}
+	if f.began.Load() == nil && f.begins(entries) {
+		f.began.CompareAndSwap(nil, new(time.Now()))
+	}
+	return f.began.Load() != nil && !f.isOver()
+}
+
+func (f *writeFailure) isOver() bool {
+	began := f.began.Load()
+	return began != nil && time.Since(*began) > f.lasts
 }
 
 // sync waits for n syncs. Unless the drive is steady, each takes between half and one and a half
@@ -110,14 +140,18 @@ func (d *disk) before(l raft.LogStore, s raft.StableStore) (raft.LogStore, raft.
 	return diskLog{l, d}, diskStable{s, d}
 }
 
-// write performs one transaction.
-func (d *disk) write(do func() error) error {
+// write performs one transaction. entries is nil unless it appends to the log.
+func (d *disk) write(entries []*raft.Log, do func() error) error {
 	d.proc.host.drive.sync(protocol.SyncsPerWrite)
 	d.proc.gate.pass()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.proc.isDead() {
 		return fmt.Errorf("write: %w", net.ErrClosed)
+	}
+	if h := d.proc.host; h.drive.failure.Load().fails(entries) {
+		h.c.checker.tracef("a write fails on %s", h.name())
+		return syscall.ENOSPC
 	}
 	return do()
 }
@@ -151,11 +185,11 @@ type diskLog struct {
 func (l diskLog) StoreLog(e *raft.Log) error { return l.StoreLogs([]*raft.Log{e}) }
 
 func (l diskLog) StoreLogs(e []*raft.Log) error {
-	return l.d.write(func() error { return l.LogStore.StoreLogs(e) })
+	return l.d.write(e, func() error { return l.LogStore.StoreLogs(e) })
 }
 
 func (l diskLog) DeleteRange(first, last uint64) error {
-	return l.d.write(func() error { return l.LogStore.DeleteRange(first, last) })
+	return l.d.write(nil, func() error { return l.LogStore.DeleteRange(first, last) })
 }
 
 type diskStable struct {
@@ -164,13 +198,13 @@ type diskStable struct {
 }
 
 func (s diskStable) Set(k, v []byte) error {
-	return s.d.write(func() error { return s.StableStore.Set(k, v) })
+	return s.d.write(nil, func() error { return s.StableStore.Set(k, v) })
 }
 
 // SetUint64 also checks that the term never decreases. A node that votes in one term and follows a
 // leader of an older term can make logs diverge.
 func (s diskStable) SetUint64(k []byte, v uint64) error {
-	return s.d.write(func() error {
+	return s.d.write(nil, func() error {
 		if was, err := s.StableStore.GetUint64(k); err == nil && was > v {
 			h := s.d.proc.host
 			h.kernel.checker.mu.Lock()

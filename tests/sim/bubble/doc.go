@@ -13,7 +13,8 @@
 //	kernel   a clock with its own offset and rate; the fence, whose deadlines apply
 //	         regardless of the process; addresses with a lifetime
 //	disk     Raft's real files, on an in-memory file system if there is one, with
-//	         a time for each sync, per host and with jitter, of up to 100 ms
+//	         a time for each sync, per host and with jitter, of up to 100 ms;
+//	         writes can fail
 //
 // Virtual time advances only while all goroutines are blocked, so computation takes no time. To let
 // other events interleave with the agent's steps, the agent is occasionally made to sleep when it
