@@ -66,8 +66,9 @@ var voterChanges = []voterChange{
 
 // TestWritesFailWhileVotersChange searches for failed writes from which a change of the voters does not
 // recover. The drives of leaders and followers become full as they store a configuration, or the entries
-// after it. Every other change also meets random faults. Once the drives work again, the change must
-// finish, every host must have the same log, and the cluster must survive the loss of the owner.
+// around it. Every other change also meets random faults. Raft must always use the voters that are in its
+// log. Once the drives work again, the change must finish, every host must have the same log, and the
+// cluster must survive the loss of the owner.
 func TestWritesFailWhileVotersChange(t *testing.T) {
 	tier.Long(t)
 	skipWithRaceDetector(t)
@@ -89,6 +90,7 @@ func (c *testCluster) searchFailedWrites(change voterChange) {
 		for range 6 {
 			c.scheduleWriteFailures()
 			c.run(c.jitter(0, c.voterChangeInterval()))
+			c.wantStoredVoters()
 			if i%2 == 1 {
 				c.fault()
 			}
@@ -122,6 +124,26 @@ func (c *testCluster) scheduleWriteFailures() {
 func (c *testCluster) repairDrives() {
 	for _, h := range c.hosts {
 		h.drive.failure.Store(nil)
+	}
+}
+
+// wantStoredVoters fails the test if Raft on any host uses other voters than the last ones in its log.
+func (c *testCluster) wantStoredVoters() {
+	c.t.Helper()
+	synctest.Wait() // until no host is between a write and the adoption of its entries
+	for _, h := range c.without(nil) {
+		node := h.proc.member.Raft()
+		var used []fsm.InstanceID
+		for _, m := range node.Stats().Members {
+			if m.Voter {
+				used = append(used, m.ID)
+			}
+		}
+		slices.SortFunc(used, fsm.InstanceID.Compare)
+		isRunning := len(used) > 0
+		if stored := node.VoterLog().Last.Voters; isRunning && !slices.Equal(used, stored) {
+			c.fail("Raft on %s uses the voters %v, want those in its log, %v", h.name(), used, stored)
+		}
 	}
 }
 
