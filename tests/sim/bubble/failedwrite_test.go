@@ -101,7 +101,7 @@ func (c *testCluster) searchFailedWrites(change voterChange) {
 		await()
 		c.awaitSameLogs()
 	}
-	c.loseOwner(c.owner(), powerCut, takeoverBound)
+	c.loseOwner(c.owner(), powerCut, settleBound) // after the fault "release", a host takes no VIP for a while
 	c.killAll()
 }
 
