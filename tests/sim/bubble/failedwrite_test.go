@@ -3,6 +3,7 @@ package bubble
 import (
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -183,4 +184,39 @@ func TestLeadersDriveStaysFull(t *testing.T) {
 			c.fail("%s has given up waiting for Raft to stop, want an orderly stop", old.name())
 		}
 	})
+}
+
+// TestDriveStaysFullWhileWitnessIsReplaced covers a leader of a pair that can never store one of the three
+// changes of a replacement: the removal of the old witness, the addition of the new one, or its promotion.
+// No witness votes at that time, so the other host cannot take over. The VIP must stay up nevertheless.
+func TestDriveStaysFullWhileWitnessIsReplaced(t *testing.T) {
+	tier.Long(t)
+	skipWithRaceDetector(t)
+	for _, ownerLeads := range []bool{true, false} {
+		for failingChange := range int32(3) {
+			t.Run(fmt.Sprintf("owner leads=%v/change %d", ownerLeads, failingChange+1), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					c, _ := newPair(t, *first)
+					c.formPair()
+					leader := c.owner()
+					if !ownerLeads {
+						leader = c.otherHost(leader)
+					}
+					c.prepare(leader)
+					var changes atomic.Int32
+					failure := &writeFailure{lasts: time.Hour, begins: func(entries []*raft.Log) bool {
+						return hasConfiguration(entries) && changes.Add(1) > failingChange
+					}}
+					leader.drive.failure.Store(failure)
+					c.switchWitness(c.startWitness(), c.hosts...)
+					c.await("the leader to fail a write", voteBound, func() bool { return failure.began.Load() != nil })
+					c.wantNoOutage("while the drive is full", 15*time.Second)
+					c.repairDrives()
+					c.wantNoOutage("after the repair", c.voterChangeInterval())
+					c.awaitWitness()
+					c.killAll()
+				})
+			})
+		}
+	}
 }
