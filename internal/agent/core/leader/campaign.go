@@ -31,6 +31,15 @@ func (c *Controller) MaybeCampaign() {
 	c.shared.Emit(core.Campaign{Term: leader.Term})
 }
 
+// postponeCampaignIfReelected restarts the wait for the next campaign if the leader that this node has deposed
+// is elected again. A node that has just started sends no renewals before its first commit, and an overdue retry
+// would depose it before that after every election.
+func (c *Controller) postponeCampaignIfReelected(next core.LeaderChanged) {
+	if last := c.shared.Leader; next.ID == last.ID && c.campaignedAgainst == last.Term {
+		c.lastCampaign = c.shared.Now
+	}
+}
+
 // hasMissedElection reports whether another voter knows a leader of a later Raft term than this node does.
 // This node cannot detect a failure of that leader, so it leaves any election to that voter.
 func (c *Controller) hasMissedElection() bool {

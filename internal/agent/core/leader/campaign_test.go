@@ -90,3 +90,37 @@ func TestIsRetryHopeless(t *testing.T) {
 		})
 	}
 }
+
+// A leader that has just started sends no renewals before its first commit, for which it needs time.
+func TestReelectedLeaderIsNotDeposedAtOnce(t *testing.T) {
+	self, other, leader := fsm.InstanceID{1}, fsm.InstanceID{2}, fsm.InstanceID{3}
+	shared := newFollower(2)
+	shared.Detector = election.NewFailureDetector(self, shared.Now, shared.Lease, 100*time.Millisecond)
+	shared.Peers[other] = &core.Peer{LatestApplied: 1} // this node cannot win
+	c := New(shared, nil)
+	campaignsWithin := func(d time.Duration) (n int) {
+		for end := shared.Now.Add(d); shared.Now < end; {
+			shared.BeginStep(shared.Now.Add(100 * time.Millisecond))
+			shared.Detector.Tick(shared.Now)
+			shared.Detector.RecordRenewal(shared.Now, other)
+			shared.Detector.RecordReport(shared.Now, other, shared.Lease, []election.PeerContact{{Node: self}, {Node: other}})
+			c.MaybeCampaign()
+			for _, e := range shared.Effects {
+				if _, ok := e.(core.Campaign); ok {
+					n++
+				}
+			}
+		}
+		return n
+	}
+	if got := campaignsWithin(5 * shared.Lease); got != 1 {
+		t.Fatalf("campaigns against a silent leader = %d, want 1", got)
+	}
+	c.OnLeaderChanged(core.LeaderChanged{ID: leader, Term: 4})
+	if got := campaignsWithin(shared.Lease); got != 0 {
+		t.Errorf("campaigns within a lease of its reelection = %d, want 0", got)
+	}
+	if got := campaignsWithin(shared.Lease); got != 1 {
+		t.Errorf("campaigns in the following lease, while it stays silent = %d, want 1", got)
+	}
+}
