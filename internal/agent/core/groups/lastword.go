@@ -23,21 +23,20 @@ type succession struct {
 	// lostLease is the lease duration of the lost owner from which this node took the group over, or
 	// zero if that was no failover.
 	lostLease time.Duration
-	// claimants holds the MAC addresses whose claims have started repetitions since then.
-	claimants []string
 }
-
-// maxClaimants limits how often repetitions start after one failover. It is more than one, because the
-// first claim may come from a VRRP router or from a host with a duplicate address.
-const maxClaimants = 4
 
 // onActivated is called when this node begins to serve the group.
 func (s *succession) onActivated(e *groupEnv) {
-	s.lostLease, s.claimants = 0, nil
-	if a := e.assignment(); a.Reason == fsm.ReasonLost {
-		change, _ := e.shared.State.OwnerChange(e.name, a.Epoch)
+	s.lostLease = 0
+	a := e.assignment()
+	if a.Reason != fsm.ReasonLost {
+		return
+	}
+	s.lostLease = e.shared.Lease
+	if change, isInHistory := e.shared.State.OwnerChange(e.name, a.Epoch); isInHistory {
 		s.lostLease = e.shared.Detector.SilenceTimeout(change.From)
 	}
+	e.groups.lastWord.onFailover()
 }
 
 // recordRelease records a peer's release, and reports whether this is its first copy.
@@ -50,26 +49,29 @@ func (s *succession) recordRelease(shared *core.NodeState, from fsm.InstanceID, 
 	return true
 }
 
-// recordClaim records a claim, and returns for how long it calls for repetitions. That is zero unless it is
-// the claimant's first since a failover, so a lasting conflict gets only the usual defence.
-func (s *succession) recordClaim(mac string) time.Duration {
-	if s.lostLease == 0 || len(s.claimants) == maxClaimants || slices.Contains(s.claimants, mac) {
-		return 0
-	}
-	s.claimants = append(s.claimants, mac)
-	return s.lostLease
-}
-
 // A lastWord schedules the repetitions. They cover all groups that have failed over to this node, because most
 // claims of a resumed owner are replies to clients, which this node does not receive.
 type lastWord struct {
 	nextAt election.Instant // when the next repetition is due; zero if none is
 	until  election.Instant // when the claimant's lease has certainly expired
+	// claimants holds the MAC addresses whose claims have started repetitions since the last failover.
+	claimants []string
 }
 
-// start begins repetitions that outlast the duration d, or extends those in progress.
-func (w *lastWord) start(s *core.NodeState, d, wait time.Duration) {
-	w.until = max(w.until, s.Now.Add(d))
+// maxClaimants limits how often repetitions start after one failover. It is more than one, because the
+// first claim may come from a VRRP router or from a host with a duplicate address.
+const maxClaimants = 4
+
+func (w *lastWord) onFailover() { w.claimants = nil }
+
+// onClaim handles a claim to a group that has failed over. It begins repetitions that outlast the lost owner's
+// lease, or extends those in progress. Only a host's first claim does, so a lasting conflict gets the usual defence.
+func (w *lastWord) onClaim(s *core.NodeState, mac string, lostLease, wait time.Duration) {
+	if len(w.claimants) == maxClaimants || slices.Contains(w.claimants, mac) {
+		return
+	}
+	w.claimants = append(w.claimants, mac)
+	w.until = max(w.until, s.Now.Add(lostLease))
 	if w.nextAt == 0 {
 		w.nextAt = s.Now.Add(wait + s.RenewInterval)
 	}

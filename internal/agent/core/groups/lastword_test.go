@@ -37,8 +37,10 @@ func repetitions(s *coretest.SingleNode, d time.Duration) (groups []string) {
 	return groups
 }
 
+func hostMAC(host int) string { return fmt.Sprintf("02:00:00:00:01:%02x", host) }
+
 func claimFrom(s *coretest.SingleNode, host int) {
-	s.Step(AddressClaimed{Link: "eth0", Addr: coretest.Addr.Addr(), MAC: fmt.Sprintf("02:00:00:00:01:%02x", host)})
+	s.Step(AddressClaimed{Link: "eth0", Addr: coretest.Addr.Addr(), MAC: hostMAC(host)})
 }
 
 func TestOnlyLateReleaseIsFollowedByAnnouncement(t *testing.T) {
@@ -118,6 +120,29 @@ func TestRepetitionsCoverAllGroupsThatFailedOver(t *testing.T) {
 	got := slices.Compact(slices.Sorted(slices.Values(repetitions(s, coretest.Lease))))
 	if want := []string{"failed-over", "web"}; !slices.Equal(got, want) {
 		t.Errorf("a claim to the VIP of web caused repetitions for %v, want %v", got, want)
+	}
+	s.Advance(coretest.Lease)
+	s.Step(AddressClaimed{Link: "eth0", Addr: doc.Groups[1].Addresses[0].Addr(), MAC: hostMAC(1)})
+	if got := repetitions(s, coretest.Lease); len(got) > 0 {
+		t.Errorf("the same host's claim to another group caused repetitions for %v, want none", got)
+	}
+}
+
+// The history is limited, whereas an assignment keeps its reason.
+func TestRepetitionsAfterFailoverHasLeftHistory(t *testing.T) {
+	s := newQuietOwner(t, withoutVRRP)
+	s.AssignToOther()
+	s.Advance(time.Second)
+	seen := s.State.Assignments["web"].Epoch
+	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Self.ID, Seen: seen, Reason: fsm.ReasonLost}})
+	forgetful := *s.State
+	forgetful.Events = nil
+	s.State = &forgetful
+	s.Step(Applied{State: s.State})
+	s.Advance(30 * time.Second)
+	claimFrom(s, 1)
+	if got := repetitions(s, coretest.Lease); len(got) == 0 {
+		t.Error("a claim after a failover that is no longer in the history caused no repetitions, want some")
 	}
 }
 
