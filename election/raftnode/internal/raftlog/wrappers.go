@@ -90,7 +90,7 @@ func (l *logStore) DeleteRange(first, last uint64) error {
 	return nil
 }
 
-// bootstrapTerm is the term of a cluster's first log entry. No election takes place in it.
+// bootstrapTerm is the term of a cluster's first log entry. A node that has it campaigns for later terms.
 //
 // This term is never stored, because any log implies it. hashicorp/raft would write it before the
 // first entry. If that entry were then lost to a failed write or a power cut, the node would have
