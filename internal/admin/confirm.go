@@ -2,9 +2,11 @@ package admin
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/nodestatus"
 )
 
@@ -14,10 +16,14 @@ import (
 // The time limits for confirming the state. A node that knows that it has no quorum gives up sooner.
 const (
 	// changeConfirmTime outlasts an election, and leaves half of api.AdminTimeout for the change.
-	changeConfirmTime = 5 * time.Second
+	changeConfirmTime = api.AdminTimeout / 2
+	moveConfirmTime   = api.MoveTimeout / 2
 	// readConfirmTime applies to the commands that continue with a warning.
 	readConfirmTime = 2 * time.Second
 )
+
+// errNeedsConfirmation means that only this node's copy of the state would decide on a change.
+var errNeedsConfirmation = errors.New("the state has not been confirmed")
 
 // confirmState waits for up to limit until this node's state is known to be current. See
 // cluster.Member.ConfirmState. After an error, API clients may retry.
@@ -33,27 +39,35 @@ func (c Commands) confirmState(ctx context.Context, limit time.Duration) error {
 	return nil
 }
 
-// confirmForChange calls confirmState with the time limit for a configuration change or its dry run.
-func (c Commands) confirmForChange(ctx context.Context, dryRun bool) error {
-	if dryRun {
-		return c.confirmState(ctx, readConfirmTime)
+// submitConfirmed calls submit. If that needs a confirmed state, as a dry run always does, submitConfirmed tries to
+// confirm the state first. A real change does not wait for that, because its health checks need the time.
+func (c Commands) submitConfirmed(
+	ctx context.Context, r configChange, submit func(configChange) (api.Applied, error),
+) (api.Applied, error) {
+	limit := readConfirmTime
+	if !r.dryRun {
+		if out, err := submit(r); !errors.Is(err, errNeedsConfirmation) {
+			return out, err
+		}
+		limit = changeConfirmTime
 	}
-	return c.confirmState(ctx, changeConfirmTime)
+	r.triedConfirming, r.unconfirmed = true, c.confirmState(ctx, limit)
+	return submit(r)
 }
 
 // confirmIf confirms the state if isSettledLocally reports that a command would be answered from it alone.
 // Other commands do not wait, so that they also work on a node that cannot catch up, as after a disk failure.
-func (c Commands) confirmIf(ctx context.Context, isSettledLocally func(*fsm.State) bool) error {
+func (c Commands) confirmIf(ctx context.Context, limit time.Duration, isSettledLocally func(*fsm.State) bool) error {
 	st, err := c.Member.State()
 	if err != nil || !isSettledLocally(st) {
 		return nil // without a state, the command has an error of its own
 	}
-	return c.confirmState(ctx, changeConfirmTime)
+	return c.confirmState(ctx, limit)
 }
 
 // confirmIfAbsent confirms the state before a command says that the named node was removed, or is unknown.
 func (c Commands) confirmIfAbsent(ctx context.Context, node string) error {
-	return c.confirmIf(ctx, func(st *fsm.State) bool {
+	return c.confirmIf(ctx, changeConfirmTime, func(st *fsm.State) bool {
 		_, isMember := st.NodeByName(node)
 		return !isMember
 	})
@@ -61,7 +75,7 @@ func (c Commands) confirmIfAbsent(ctx context.Context, node string) error {
 
 // Move assigns a group to the named node.
 func (c Commands) Move(ctx context.Context, group, node string) (none nodestatus.MoveEffects, _ error) {
-	err := c.confirmIf(ctx, func(st *fsm.State) bool {
+	err := c.confirmIf(ctx, moveConfirmTime, func(st *fsm.State) bool {
 		_, hasGroup := st.Document.Group(group)
 		target, isMember := st.NodeByName(node)
 		return !hasGroup || !isMember || st.Assignments[group].Owner == target.ID

@@ -31,6 +31,7 @@ func (m *Member) ConfirmState(ctx context.Context) error {
 	poll := voterPoll{lastIndex: map[fsm.InstanceID]uint64{}}
 	m.askVoters(ctx, &poll)
 	nextRetry := began.Add(confirmRetryInterval)
+	hasQuorum := true // as far as this node has noticed
 	for range syncx.Ticks(ctx, confirmPollInterval) {
 		poll.collect()
 		if poll.hasMajority(m.raft.HasApplied) {
@@ -40,7 +41,8 @@ func (m *Member) ConfirmState(ctx context.Context) error {
 			continue
 		}
 		nextRetry = time.Now().Add(confirmRetryInterval)
-		if time.Since(began) >= leaderWaitTimeout && !poll.hasMajority(anyIndex) && !m.hasQuorum(ctx) {
+		hasQuorum = poll.hasMajority(anyIndex) || m.hasQuorum(ctx)
+		if !hasQuorum && time.Since(began) >= leaderWaitTimeout {
 			break
 		}
 		// A voter may have returned, or dropped an entry that was never committed.
@@ -48,12 +50,13 @@ func (m *Member) ConfirmState(ctx context.Context) error {
 			m.askVoters(ctx, &poll)
 		}
 	}
-	return m.unconfirmedError(&poll)
+	return m.unconfirmedError(&poll, hasQuorum)
 }
 
+// hasQuorum reports false only if the agent has noticed the loss of the quorum.
 func (m *Member) hasQuorum(ctx context.Context) bool {
 	s, err := m.agent.Status(ctx)
-	return err == nil && s.Quorum
+	return err != nil || s.Quorum
 }
 
 // A voterPoll collects the index of each voter's last log entry.
@@ -116,7 +119,7 @@ func (p *voterPoll) hasMajority(matches func(index uint64) bool) bool {
 func anyIndex(uint64) bool { return true }
 
 // unconfirmedError returns the error of ConfirmState.
-func (m *Member) unconfirmedError(p *voterPoll) error {
+func (m *Member) unconfirmedError(p *voterPoll, hasQuorum bool) error {
 	nodes := m.raft.State().Nodes
 	var unreachable []string
 	for _, voter := range p.voters {
@@ -125,9 +128,14 @@ func (m *Member) unconfirmedError(p *voterPoll) error {
 		}
 	}
 	slices.Sort(unreachable)
-	cause := "has not caught up with the Raft log"
-	if len(unreachable) > 0 && !p.hasMajority(anyIndex) {
-		cause = "has no quorum (no answer from " + humanize.JoinTruncated(unreachable) + ")"
+	var cause string
+	switch names := humanize.JoinTruncated(unreachable); {
+	case len(unreachable) == 0 || p.hasMajority(anyIndex):
+		cause = "has not caught up with the Raft log"
+	case hasQuorum: // the loss is too recent, or only TCP fails
+		cause = "cannot connect to a quorum (no answer from " + names + ")"
+	default:
+		cause = "has no quorum (no answer from " + names + ")"
 	}
 	return fmt.Errorf("%s %s, so its copy of the cluster state may be out of date; run `quorate status` for the "+
 		"cause, or run the command on another node", m.self.Name, cause)

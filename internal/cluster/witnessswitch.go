@@ -191,7 +191,8 @@ func (w *witnessClient) markBehind(s *nodestatus.Status) {
 	}
 	w.mu.Lock()
 	_, isRemoved := w.raft.State().Retired[w.info.Instance]
-	isEstablished := w.hasVote() || isRemoved
+	// A node that has left the voting witness for a removed one is undoing a replacement, and is ahead.
+	isEstablished := w.hasVote() || isRemoved && w.previousVoter() == ""
 	isRegistered := w.registerErr == nil && !w.info.Instance.IsZero()
 	w.mu.Unlock()
 	behind := differing

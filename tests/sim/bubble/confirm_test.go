@@ -121,6 +121,8 @@ func commandsWithNothingToDo(h *host) map[string]func(context.Context) error {
 			return err
 		},
 		"move to the owner": func(ctx context.Context) error {
+			ctx, cancel := context.WithTimeout(ctx, api.MoveTimeout)
+			defer cancel()
 			_, err := commands.Move(ctx, "web", owner)
 			return err
 		},
@@ -143,7 +145,7 @@ func TestNothingToDoNeedsQuorum(t *testing.T) {
 				}
 				commands := commandsWithNothingToDo(h)
 				c.cutOff(h)
-				want := h.name() + " has no quorum (no answer from "
+				want := " quorum (no answer from "
 				for name, command := range commands {
 					go func() {
 						if err := command(c.t.Context()); err == nil || !strings.Contains(err.Error(), want) {
@@ -152,6 +154,7 @@ func TestNothingToDoNeedsQuorum(t *testing.T) {
 					}()
 				}
 				c.run(api.AdminTimeout)
+				want = h.name() + " has no" + want
 				for name, command := range commands {
 					if err := command(c.t.Context()); err == nil || !strings.Contains(err.Error(), want) {
 						c.fail("%s long after the cut = %v, want an error with %q", name, err, want)
@@ -219,6 +222,15 @@ func TestQuorumWithoutLeaderConfirmsNoOldState(t *testing.T) {
 		const want = "has not caught up with the Raft log"
 		if got, err := follower.apply(firstFile, false); err == nil || !strings.Contains(err.Error(), want) {
 			c.fail("applying the old file on the follower = %+v, %v; want an error with %q", got, err, want)
+		}
+		began := time.Now()
+		_, err := commandsOf(follower.proc.member).Move(c.t.Context(), "web", c.owner().name())
+		if took := time.Since(began); err == nil || !strings.Contains(err.Error(), want) || took >= api.MoveTimeout {
+			c.fail("a move to the owner = %v after %v, want an error with %q within %v", err, took, want, api.MoveTimeout)
+		}
+		began = time.Now()
+		if _, err = follower.apply(secondFile, false); time.Since(began) >= api.AdminTimeout/2 {
+			c.fail("a change = %v after %v, want no wait for a confirmation", err, time.Since(began))
 		}
 	})
 }

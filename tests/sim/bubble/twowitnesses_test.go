@@ -56,6 +56,26 @@ func TestWaitNamesHostWithOldWitness(t *testing.T) {
 	}
 }
 
+// The old witness keeps its removed identity until the leader uses it again.
+func TestWaitNamesHostThatHasYetToUndo(t *testing.T) {
+	forEachPair(t, func(c *testCluster, old *sharedWitness) {
+		c.formPair()
+		c.witness = c.startWitness()
+		c.reloadWitness(c.hosts...)
+		c.awaitWitness()
+		c.witness = old
+		leader := c.leader()
+		c.reloadWitness(c.otherHost(leader))
+		c.run(20 * time.Second)
+		want := leader.name() + " has yet to switch"
+		for _, h := range c.hosts {
+			if got := diagnose.TwoWitnessesReason(h.status()); !strings.Contains(got, want) {
+				c.fail("TwoWitnessesReason() on %s = %q, want %q", h.name(), got, want)
+			}
+		}
+	})
+}
+
 // Adding `witness` needs a restart of one host after the other, with a wait in between.
 func TestHostWithoutWitnessIsNotBehind(t *testing.T) {
 	withVoters(t, 2, func(c *testCluster) {
