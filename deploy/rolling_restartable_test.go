@@ -39,7 +39,7 @@ func TestRollingRestartSparesNodeThatCannotStart(t *testing.T) {
 		},
 		"two witnesses": {
 			setup:      clusterSetup{oldWitness: "n2"},
-			wantOutput: "the nodes use different witnesses",
+			wantOutput: "the witness is being replaced",
 		},
 		"damaged during the run": {
 			setup: clusterSetup{restartCause: causeIf("log", "drain n1", lostData)},

@@ -358,6 +358,10 @@ func TestRollingPlaybook(t *testing.T) {
 			setup:      clusterSetup{owners: map[string]string{"db": "n1"}, stuck: "db"},
 			wantOutput: "No other node can take db from n1",
 		},
+		"two witnesses": {
+			setup:      clusterSetup{oldWitness: "n2"},
+			wantOutput: "The nodes use different witnesses",
+		},
 		"drain fails": {
 			setup: clusterSetup{owners: map[string]string{"web": "n1"}, refused: " drain"},
 			want:  []string{drain, undrain}, wantOutput: "Failed to drain n1",

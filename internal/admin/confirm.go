@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/quorate/quorate/fsm"
@@ -18,12 +17,9 @@ const (
 	// changeConfirmTime outlasts an election, and leaves half of api.AdminTimeout for the change.
 	changeConfirmTime = api.AdminTimeout / 2
 	moveConfirmTime   = api.MoveTimeout / 2
-	// readConfirmTime applies to the commands that continue with a warning.
+	// readConfirmTime applies to the commands that continue with a warning, and to a lookup.
 	readConfirmTime = 2 * time.Second
 )
-
-// errNeedsConfirmation means that only this node's copy of the state would decide on a change.
-var errNeedsConfirmation = errors.New("the state has not been confirmed")
 
 // confirmState waits for up to limit until this node's state is known to be current. See
 // cluster.Member.ConfirmState. After an error, API clients may retry.
@@ -39,20 +35,28 @@ func (c Commands) confirmState(ctx context.Context, limit time.Duration) error {
 	return nil
 }
 
-// submitConfirmed calls submit. If that needs a confirmed state, as a dry run always does, submitConfirmed tries to
-// confirm the state first. A real change does not wait for that, because its health checks need the time.
-func (c Commands) submitConfirmed(
-	ctx context.Context, r configChange, submit func(configChange) (api.Applied, error),
-) (api.Applied, error) {
-	limit := readConfirmTime
-	if !r.dryRun {
-		if out, err := submit(r); !errors.Is(err, errNeedsConfirmation) {
-			return out, err
+// submitConfirmed calls submit, which applies a change or does its dry run, and confirms the state if the result
+// depends on this node's copy alone. A real change does not wait for that, because its health checks need the time.
+func (c Commands) submitConfirmed(ctx context.Context, dryRun bool, submit func() (api.Applied, error)) (api.Applied, error) {
+	if dryRun {
+		unconfirmed := c.confirmState(ctx, readConfirmTime)
+		out, err := submit()
+		if unconfirmed != nil {
+			out.Unconfirmed = unconfirmed.Error()
 		}
-		limit = changeConfirmTime
+		return out, err
 	}
-	r.triedConfirming, r.unconfirmed = true, c.confirmState(ctx, limit)
-	return submit(r)
+	out, err := submit()
+	if err != nil || out.Diff != "" {
+		return out, err
+	}
+	if err := c.confirmState(ctx, changeConfirmTime); err != nil {
+		return api.Applied{}, err
+	}
+	if c.Document().Revision != out.Revision { // this node has caught up meanwhile
+		return submit()
+	}
+	return out, nil
 }
 
 // confirmIf confirms the state if isSettledLocally reports that a command would be answered from it alone.

@@ -69,7 +69,7 @@ func (c Commands) Restore(ctx context.Context, s api.Snapshot, user string) (out
 	}
 	current = c.Member.Raft().State()
 	by := fmt.Sprintf("%s (snapshot of revision %d)", c.formatRequester(user), s.Revision)
-	change := configChange{doc: doc, skipsTrial: true, user: user, by: by, locate: withoutPosition, triedConfirming: true}
+	change := configChange{doc: doc, skipsTrial: true, user: user, by: by, locate: withoutPosition}
 	if out.Applied, err = c.applyChange(ctx, change); err != nil {
 		return out, err
 	}

@@ -7,6 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/cluster"
 	"github.com/quorate/quorate/tests/testutil/must"
@@ -232,6 +234,28 @@ func TestQuorumWithoutLeaderConfirmsNoOldState(t *testing.T) {
 		if _, err = follower.apply(secondFile, false); time.Since(began) >= api.AdminTimeout/2 {
 			c.fail("a change = %v after %v, want no wait for a confirmation", err, time.Since(began))
 		}
+	})
+}
+
+// On a node that lags, each plan of a change waits for a lease. The error must still come in time to name the cause.
+func TestLaggingNodeNamesCauseAtLongLease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := newPair(t, 1)
+		c.lease = 3 * time.Second
+		c.editConfig = func(_ *process, cfg *cluster.Config) { cfg.Operator = acceptAll }
+		c.formPair()
+		leader := c.leader()
+		follower := c.otherHost(leader)
+		must.Get(leader.apply(firstFile, false))(t)
+		c.run(5 * time.Second)
+		follower.drive.failure.Store(&writeFailure{begins: func([]*raft.Log) bool { return true }, lasts: time.Minute})
+		must.Get(leader.apply(secondFile, false))(t)
+		c.run(time.Second)
+		if got, err := follower.apply(firstFile, false); err == nil || !strings.Contains(err.Error(), outOfDate) {
+			c.fail("applying the old file on the follower = %+v, %v; want an error with %q", got, err, outOfDate)
+		}
+		c.run(5 * time.Second) // until the last connection attempt has timed out
+		c.killAll()
 	})
 }
 

@@ -1,6 +1,14 @@
 - name: Wait for a healthy cluster
   ansible.builtin.include_tasks: stoppable.yml
 
+- name: Check that the nodes use the same witness
+  ansible.builtin.assert:
+    that: (quorate_status.stdout | from_json).members | selectattr('witness_behind', 'defined') | list | length == 0
+    fail_msg: >-
+      The nodes use different witnesses, so a restart could take the VIPs down: finish the replacement with site.yml.
+      Nothing was changed
+    quiet: true
+
 - name: Find the nodes that could take this node's groups
   ansible.builtin.command: quorate explain {{ item | quote }} --json
   loop: >-
