@@ -94,7 +94,7 @@ func (c *Cluster) SetStuck(group string) {
 	c.stuck[group] = true
 }
 
-// SetWitnessBehind makes the status say that the node has yet to switch to the others' witness.
+// SetWitnessBehind makes the status report that the node has yet to switch to the others' witness.
 func (c *Cluster) SetWitnessBehind(node string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
