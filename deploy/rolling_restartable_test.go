@@ -37,10 +37,6 @@ func TestRollingRestartSparesNodeThatCannotStart(t *testing.T) {
 			setup:      clusterSetup{restartCause: causeIf("log", "n3: ", invalidFile)},
 			wantOutput: "n3 would not survive a restart (" + invalidFile + ")",
 		},
-		"two witnesses": {
-			setup:      clusterSetup{oldWitness: "n2"},
-			wantOutput: "the witness is being replaced",
-		},
 		"damaged during the run": {
 			setup: clusterSetup{restartCause: causeIf("log", "drain n1", lostData)},
 			want:  []string{n1[0], n1[2]}, wantOutput: "n1 would not survive a restart (" + lostData + ")",
@@ -50,6 +46,20 @@ func TestRollingRestartSparesNodeThatCannotStart(t *testing.T) {
 			t.Parallel()
 			commands, output, err := runRollingRestart(t, f.setup, "n1", "n2", "n3")
 			f.check(t, commands, output, err)
+		})
+	}
+}
+
+func TestRollingRestartRefusesDuringWitnessReplacement(t *testing.T) {
+	for name, setup := range map[string]clusterSetup{
+		"two witnesses":                         {oldWitness: "n2"},
+		"a pending switch":                      {switching: "n2"},
+		"two witnesses, unknown until the wait": {oldWitness: "n2", lags: "n1"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			commands, output, err := runRollingRestart(t, setup, "n1")
+			rollingFailure{wantOutput: "the witness is being replaced"}.check(t, commands, output, err)
 		})
 	}
 }

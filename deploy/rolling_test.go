@@ -52,6 +52,7 @@ type clusterSetup struct {
 	stuck        string      // a group that only its owner is eligible for
 	noAddress    string      // a node that has lost its own address
 	oldWitness   string      // a node that has yet to switch to the others' witness
+	switching    string      // a node whose switch to another witness is pending
 	returned     string      // a group whose move is undone
 	drained      string      // a node that the operator has drained
 	refused      string      // a shell pattern for the end of the commands that fail
@@ -69,6 +70,7 @@ func (s clusterSetup) start(t *testing.T) (dir string, env []string) {
 	cluster.SetWitness(s.witness)
 	cluster.SetNoAddress(s.noAddress)
 	cluster.SetWitnessBehind(s.oldWitness)
+	cluster.SetSwitchingWitness(s.switching)
 	cluster.SetReturned(s.returned)
 	if s.notReady != "" {
 		cluster.SetNotReady(s.notReady)

@@ -38,7 +38,8 @@ type Cluster struct {
 	drained       map[string]bool
 	stuck         map[string]bool
 	noAddress     string // a node that has lost its own address
-	witnessBehind string
+	witnessBehind string // see SetWitnessBehind
+	switching     string // see SetSwitchingWitness
 	returned      string // a group whose move was undone
 	defined       []fsm.Group
 	witness       string
@@ -99,6 +100,13 @@ func (c *Cluster) SetWitnessBehind(node string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.witnessBehind = node
+}
+
+// SetSwitchingWitness makes the status report that the node has a new witness token that it cannot use yet.
+func (c *Cluster) SetSwitchingWitness(node string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.switching = node
 }
 
 // SetNoAddress makes the explanations say that the node has lost its own address.
@@ -214,6 +222,7 @@ func (c *Cluster) Status(context.Context) (nodestatus.Status, error) {
 			Version:          "1.0.0",
 			MaxFormatVersion: 1,
 			WitnessBehind:    name == c.witnessBehind,
+			SwitchingWitness: name == c.switching,
 		})
 	}
 	for _, group := range c.groups() {
